@@ -4,6 +4,9 @@
 #
 # A start of Docker or a new container of Alertmanager can leave the sidecar stopped: alertmanager-sidecar.service and
 # README.md have the commands for both. Put your alertmanager.yml beside this file.
+#
+# At the first start, Alertmanager's log may say that hushwire.toml cannot be read. That is harmless: the launcher gets its
+# addresses from the sidecar a moment later.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:
@@ -45,7 +48,8 @@ services:
     security_opt: ["no-new-privileges:true"]
     read_only: true
     tmpfs: [/var/run]
-    # The image's interval of 5 s costs more CPU time than the tunnel.
+    # The image's interval of 5 s costs more CPU time than the tunnel. Keep those 5 s if a service waits for
+    # `service_healthy`, because Docker's first check comes only after one interval.
     healthcheck: {interval: 30s}
     volumes: ["/etc/hushwire:/etc/hushwire:ro", "hushwire:/var/lib/hushwire"]
 

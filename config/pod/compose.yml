@@ -1,6 +1,13 @@
-# Alertmanager and hushwire on the host network, see README.md. They share only hushwire's state directory,
-# so they can start, restart and be upgraded in any order. Other containers cannot reach Alertmanager by name here: to keep that, take
-# alertmanager-owns.yml. Put your alertmanager.yml beside this file.
+# Alertmanager and a hushwire sidecar on the host network, for existing setups; a new one takes run.yml. The two share only
+# hushwire's state directory, so they can start, restart and be upgraded in any order, with `docker compose up --detach`.
+# Put your alertmanager.yml beside this file.
+#
+# - Other containers cannot reach Alertmanager by name, and its API listens on all addresses unless you set
+#   --web.listen-address.
+# - The host's firewall must allow port 51820 and the interface hush0.
+# - hushwire's firewall table outlives the sidecar, and would block plaintext gossip after a rollback. To remove it, stop both
+#   containers, and run:
+#     docker run --rm --network host --cap-add NET_ADMIN hushwire firewall --remove
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:

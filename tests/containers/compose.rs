@@ -1,4 +1,4 @@
-//! The commands and Compose files of config/pod/README.md, as printed, on a machine without the hushwire binary.
+//! The sidecar's Compose files and commands in config/pod, on a machine without the package.
 
 use crate::operator::Operator;
 use crate::support::docker::{ALERTMANAGER, Docker};
@@ -12,7 +12,7 @@ const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
 /// The guide's commands that start or upgrade the containers.
-const UP: &str = "block:sidecar-up";
+const UP: &str = "block:run-up";
 const RECREATE: &str = "block:sidecar-deploy";
 
 /// machine1 with a key and a configuration, with a Compose file.
@@ -31,7 +31,7 @@ impl<'lab> Host<'lab> {
         let context = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image");
         docker.cli(&["build", "--tag", "hushwire", context]);
 
-        let printed = operator.create_sidecar_key("docker");
+        let printed = operator.create_key();
         let other = [Identity::new(2, Family::V4, &[Family::V4])];
         let file = shared_file(&printed, &other);
         operator.write("/etc/hushwire/hushwire.toml", &file);
@@ -84,7 +84,7 @@ fn host_network_survives_any_order_of_starts() {
     let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
     member.sees_joining("docker compose up", || host.follow(UP));
     assert_has_timers(host.pid("alertmanager"));
-    host.operator.retry(&block("block:sidecar-check"));
+    host.operator.retry(&block("block:run-check").replace("alertmanager ", "hushwire /"));
 
     member.sees_staying(&lab, "a restart of hushwire", || host.run("restart", "hushwire"));
     member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
@@ -127,10 +127,9 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
     assert_eq!(host.pid("alertmanager"), alertmanager);
     assert_has_timers(alertmanager);
 
-    let rollback = block("block:sidecar-host-restore");
-    let removal = rollback.split("&&").find(|command| command.contains("firewall --remove"));
+    let removal = HOST_NETWORK.lines().find(|line| line.contains("firewall --remove"));
     host.operator.type_in("docker compose stop");
-    host.operator.type_in(removal.expect("the rollback removes the table").trim());
+    host.operator.type_in(removal.expect("the file's head has it").trim_start_matches(['#', ' ']));
     assert!(!host.tables().contains("hushwire"), "{}", host.tables());
     assert_eq!(rules(), rules_before);
     // Without a peer, the silence can come only from the volume.

@@ -81,15 +81,11 @@ impl<'lab> Operator<'lab> {
         self.machine.run("sh", &["-ec", &script(command)])
     }
 
-    /// Creates this machine's key as the sidecar guide does for machine1, and returns what that prints.
+    /// Creates this machine's key as config/pod does for machine1, and returns what that prints.
     #[track_caller]
-    pub(crate) fn create_sidecar_key(&self, engine: &str) -> String {
-        let steps = block("block:sidecar-keys").replace("docker run", &format!("{engine} run"));
-        let first: Vec<_> = steps.lines().take_while(|line| !line.contains("machine2")).collect();
-        self.type_line(&format!(
-            "ssh() {{ sh -ec \"$2\"; }}\n{}\ncat hushwire.toml",
-            first.join("\n")
-        ))
+    pub(crate) fn create_key(&self) -> String {
+        self.machine.run("install", &[static_binary(), "/usr/local/bin/hushwire"]);
+        self.type_line(&block("block:run-init-first"))
     }
 
     /// Repeats a command until it succeeds.

@@ -1,4 +1,4 @@
-//! The pod of config/pod/podman: Alertmanager and hushwire share the pod's network namespace.
+//! podman with config/pod: the sidecar's pod, and `hushwire run` in a single container.
 
 use crate::operator::Operator;
 use crate::podman::Podman;
@@ -19,7 +19,7 @@ fn pod_starts_without_a_key_and_rejoins_after_restarts_and_a_boot() {
     podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
 
     let other = [Identity::new(2, Family::V4, &[Family::V4])];
-    let file = shared_file(&operator.create_sidecar_key(&podman.path("podman")), &other);
+    let file = shared_file(&operator.create_key(), &other);
     operator.write("/etc/hushwire/hushwire.toml", &file);
     let member = Member::start_with(&lab, &other[0], &file);
 
@@ -72,4 +72,28 @@ fn silences_survive_the_replacement_of_a_pod_with_an_anonymous_volume() {
         type_in(script);
         assert_has_silence(machine);
     }
+}
+
+#[test]
+fn single_container_joins_and_can_write_a_new_volume() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let mut operator = Operator::new(machine);
+    let podman = Podman::with_images(machine, &[ALERTMANAGER]);
+    podman.run(&["tag", ALERTMANAGER, "docker.io/prom/alertmanager"]);
+
+    let other = [Identity::new(2, Family::V4, &[Family::V4])];
+    let file = shared_file(&operator.create_key(), &other);
+    operator.write("/etc/hushwire/hushwire.toml", &file);
+    operator.type_in("install -D -m 644 -t /etc/alertmanager alertmanager.yml");
+    let member = Member::start_with(&lab, &other[0], &file);
+
+    let command = block("block:run-without-compose").replacen("docker", &podman.path("podman"), 1);
+    member.sees_joining("podman run", || operator.type_in(&command));
+    add_silence(machine);
+    // Without a peer, the silence can come only from the volume.
+    drop(member);
+    podman.run(&["rm", "--force", "alertmanager"]);
+    operator.type_in(&command);
+    assert_has_silence(machine);
 }

@@ -22,25 +22,21 @@ start_project() {
 
 # project GUIDE MARKS: prints a Compose file: the lines of that guide's diff with these marks, and the reader's own lines.
 project() {
-  local line change flags sidecar=config/pod/alertmanager-owns.yml
+  local line change flags
   case $1 in
     docker) change=$(guide_block block:docker-live-change) ;;
-    pod) change=$(guide_block block:sidecar-change) ;;
+    pod) change=$(guide_block block:run-change) ;;
   esac
   flags="$READER_FLAGS $(old_cluster_flags)"
   while IFS= read -r line; do
     echo "$line"
     case $line in
-      services:)
-        neighbours
-        [[ $1$2 != 'pod[+ ]' ]] || sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' "$sidecar"
-        ;;
+      services:) neighbours ;;
       '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' 'restart: always' "command: $flags" ;;
       '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
       '    volumes:') printf '      - %s\n' ./alertmanager.yml:/etc/alertmanager/alertmanager.yml ${storage:+"$storage"} ;;
     esac
   done < <(sed -n "s/^$2//p" <<<"$change")
-  [[ $1$2 != 'pod[+ ]' ]] || echo 'volumes: {launcher: {}, hushwire: {}}'
   [[ -z ${storage-} ]] || echo 'volumes: {data: {}}'
 }
 

@@ -1,0 +1,34 @@
+# Alertmanager and hushwire in one container of the stock image; see README.md.
+# Save this as compose.yml, beside your alertmanager.yml.
+services:
+  alertmanager:
+    image: prom/alertmanager
+    restart: unless-stopped
+    # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
+    stop_grace_period: 30s
+    # hushwire starts as root, and runs Alertmanager as --user, without capabilities.
+    user: "0"
+    entrypoint: [/usr/local/bin/hushwire, run, --user=65534, --, /bin/alertmanager]
+    # An entrypoint resets the image's default flags. Cluster addresses among yours are replaced.
+    command:
+      - --config.file=/etc/alertmanager/alertmanager.yml
+      - --storage.path=/alertmanager
+    # NET_ADMIN is for the tunnel. The others change to Alertmanager's user, and pass signals to it.
+    cap_drop: [ALL]
+    cap_add: [NET_ADMIN, SETUID, SETGID, KILL]
+    security_opt: ["no-new-privileges:true"]
+    devices: [/dev/net/tun]
+    tmpfs: ["/var/run:mode=755"]
+    ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
+    volumes:
+      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      - data:/alertmanager
+      - /usr/local/bin/hushwire:/usr/local/bin/hushwire:ro
+      - /etc/hushwire:/etc/hushwire:ro
+      - hushwire:/var/lib/hushwire
+
+volumes:
+  # Silences and sent notifications.
+  data: {}
+  # The last good configuration and the outage log. No key.
+  hushwire: {}
