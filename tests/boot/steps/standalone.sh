@@ -1,51 +1,87 @@
-# The step that types the guide for machines without a package.
+# Steps that type the guide for machines that have only the binary.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The machines have only the binary.
 standalone_cluster() {
-  prometheus=192.0.2.1
   with_two_machines
   on_each prepare_standalone_machine
-  on_workstation "$(guide_block block:standalone-keys)"
-  on_each open_terminal root "$(guide_block block:standalone-up)"
-  on_each until_true 60 has_overlay_up
-  on_each open_terminal nobody "$(guide_block block:standalone-exec)"
-  on_each type_in "$(guide_block block:standalone-check)"
+  create_standalone_keys
+  on_each open_terminal run "$(guide_block block:standalone-run)"
+  on_each terminal_shows run 'Alertmanager joins the overlay'
+  type_on_each block:standalone-check
   said 'joined: machine1'
   on_each type_in 'hushwire doctor'
   start_prometheus 2
   start_alerts
   nothing_is_lost
 
-  on_each press_ctrl_c nobody
-  on_each press_ctrl_c root
-  on_each type_in "$(guide_block block:standalone-remove)"
-  succeeds nft list tables
-  ! grep hushwire "$work/said" || fail 'the firewall table stays'
+  press_ctrl_c run
+  peer_has_seen_leave
+  use_machine 1
+  press_ctrl_c run
+  type_on_each block:standalone-remove
+  on_each has_nothing_left
 }
 
-# open_terminal USER COMMAND: starts the command in the background, in /srv/reader.
-open_terminal() {
-  on setpriv --reuid "$1" --clear-groups env --default-signal=INT sh -c "cd /srv/reader; echo \$\$ >$1.pid; exec $2" \
-    >"$disk/$1.log" 2>&1 &
-}
-
-has_overlay_up() {
-  grep 'overlay up' "$disk/root.log"
-}
-
-# press_ctrl_c USER
-press_ctrl_c() {
-  local pid
-  pid=$(<"$tree/srv/reader/$1.pid")
-  succeeds kill -INT "$pid"
-  until_true 60 on test ! -e "/proc/$pid" || fail "the command of $1 does not exit: $(<"$disk/$1.log")"
+standalone_live_cluster() {
+  with_live_members start_plain_member
+  create_standalone_keys
+  on_each open_terminal up "$(guide_block block:standalone-up)"
+  on_each terminal_shows up 'overlay up'
+  on_each restart_through_exec
+  reset_capture
+  on_each change_to_run
+  stays_encrypted
 }
 
 prepare_standalone_machine() {
   cp "$hushwire" "$tree/usr/local/bin/"
-  succeeds sh -ec 'ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
-    install -d -o nobody /srv/reader
-    cp /etc/prometheus/alertmanager.yml /srv/reader/'
+  succeeds ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
+}
+
+create_standalone_keys() {
+  create_shared_file "$(guide_block block:standalone-init-first)" "$(guide_block block:run-init-other)"
+}
+
+start_plain_member() {
+  prepare_standalone_machine
+  open_terminal plain "$(guide_block block:standalone-exec | sed 's/hushwire exec -- //') $(old_cluster_flags)"
+}
+
+restart_through_exec() {
+  type_in "$(guide_block block:standalone-check)"
+  between_pages press_ctrl_c plain
+  open_terminal exec "$(guide_block block:standalone-exec) $(old_cluster_flags)"
+  type_in "$(guide_block block:standalone-check)"
+  rejoins
+}
+
+change_to_run() {
+  between_pages press_ctrl_c exec
+  press_ctrl_c up
+  open_terminal run "$(guide_block block:standalone-run)"
+  rejoins
+}
+
+has_nothing_left() {
+  succeeds sh -c 'nft list tables; ps -eo args'
+  has_not_said hushwire
+}
+
+# open_terminal NAME COMMAND: starts the command in the background, as a process group of its own.
+open_terminal() {
+  on setsid env --default-signal=INT sh -c "cd /root; echo \$\$ >$1.pid; exec $2" >"$disk/$1.log" 2>&1 &
+}
+
+# terminal_shows NAME TEXT
+terminal_shows() {
+  until_true 60 grep "$2" "$disk/$1.log" || fail "no \"$2\" in: $(<"$disk/$1.log")"
+}
+
+# press_ctrl_c NAME
+press_ctrl_c() {
+  local pid
+  pid=$(<"$tree/root/$1.pid")
+  succeeds kill -INT -- "-$pid"
+  until_true 60 on test ! -e "/proc/$pid" || fail "the command in the terminal $1 does not exit: $(<"$disk/$1.log")"
 }
