@@ -1,4 +1,4 @@
-# Types the guides' blocks, on a machine or on the reader's workstation.
+# Types the guides' blocks, each on the machine that its step names.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
@@ -65,44 +65,6 @@ add_sudo_user() {
   printf '#!/bin/sh\necho secret\n' | install /dev/stdin "$tree/home/reader/password"
 }
 
-# on_workstation COMMANDS: runs them on this host, and keeps their output. Each of them must succeed.
-on_workstation() {
-  workstation_shell "$1"
-  [[ ! -s $work/failures ]] || fail "$(head -n 1 "$work/failures"): $(<"$work/said")"
-}
-
-# fails_on_workstation COMMANDS: the same, but one of them must fail.
-fails_on_workstation() {
-  workstation_shell "$1"
-  [[ -s $work/failures ]] || fail "$1 succeeded: $(<"$work/said")"
-}
-
-# workstation_shell COMMANDS: like a reader's shell, it goes on after a failure. It lists the failures in a file, because
-# a loop with `|| break` always ends with status 0. ssh and scp are stand-ins. With $password_delay, each scp takes that
-# many seconds, so that the machines start as far apart as a reader's.
-# shellcheck disable=SC2317 # the commands call them
-workstation_shell() {
-  [[ $1 ]] || fail 'there is nothing to type'
-  : >"$work/failures"
-  (
-    failed() { echo "status $1 from ${*:2}" >>"$work/failures" && return "$1"; }
-    ssh() {
-      use_machine "${1//[^123]/}"
-      on sh -c "cd /root && $(for_machine "${*:2}")" || failed $? ssh "$@"
-    }
-    scp() {
-      sleep "${password_delay:-0}"
-      use_machine "${2//[^123]/}"
-      cp "$1" "$tree${2#*:}" || failed $? scp "$@"
-    }
-    cd "$work" || exit
-    set +e
-    trap 'failed $? "$BASH_COMMAND"' ERR
-    eval "$1"
-    exit 0
-  ) 2>&1 | tee --append "$work/transcript" | tee "$work/said"
-}
-
 # for_machine COMMANDS: prints them for the current machine's container engine. Compose gets -T, unless $has_terminal.
 for_machine() {
   local commands
@@ -116,22 +78,6 @@ for_machine() {
 with_addresses() {
   sed "s/machine1.example.org:/${HOSTS[1]}:/g; s/machine2.example.org:/${HOSTS[2]}:/g; s/machine3.example.org:/${HOSTS[3]}:/g
     s/prometheus.example.org/$prometheus/"
-}
-
-# type_block NAME: types a block on the workstation, where it must succeed.
-type_block() {
-  on_workstation "$(workstation_block "$1")"
-}
-
-# type_failing_block NAME
-type_failing_block() {
-  fails_on_workstation "$(workstation_block "$1")"
-}
-
-# workstation_block NAME: prints a block. $machines replaces those of its loop.
-# It omits the pause between two machines: without it, pages may be late, but none may be lost or repeated.
-workstation_block() {
-  guide_block "$1" | sed "s/ && sleep 120//; s/ in machine1 machine2;/ in ${machines:-machine1 machine2};/"
 }
 
 # shows NAME: the last output has the text of this block, in which "…" stands for more lines.
