@@ -51,3 +51,8 @@
 
     - name: Test the capture
       ansible.builtin.import_tasks: ../shared/tasks/no_plaintext.yml
+
+    - name: Repeat the run after its success
+      ansible.builtin.import_tasks: ../shared/tasks/run_rollback.yml
+      vars:
+        typed: "{{ blocks['block:ansible-rollback-quick'] }}"
