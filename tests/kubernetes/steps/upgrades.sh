@@ -3,9 +3,9 @@
 
 cluster_of_last_release() {
   running_stack
-  guide_of_last_release block:kubernetes-namespace block:kubernetes-copy
+  guide_of_last_release block:kubernetes-keys block:kubernetes-namespace block:kubernetes-copy
   set_image "hushwire:$LAST_RELEASE.0"
-  guide_of_last_release block:kubernetes-export block:kubernetes-install
+  guide_of_last_release block:kubernetes-export block:kubernetes-install block:kubernetes-rollout
   until_true guide_of_last_release block:kubernetes-check
   guide_of_last_release block:kubernetes-import
   until_true each has_only_silences west
