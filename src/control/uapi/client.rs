@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use super::directory::connect_path;
+use super::directory::{connect_path, may_be_served};
 use super::reply::{LABEL, SECOND_PRESHARED_KEY};
 use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
@@ -227,11 +227,15 @@ fn call_with<T: DeserializeOwned>(
         reply = exchange(&path, &request, deadline);
     }
     let lines = reply.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
+        io::ErrorKind::PermissionDenied if may_be_served(&path) => {
+            ClientError::Denied(path.clone())
+        }
+        io::ErrorKind::NotFound
+        | io::ErrorKind::ConnectionRefused
+        | io::ErrorKind::PermissionDenied => {
             let (interface, start) = (interface.to_owned(), "hushwire up".to_owned());
             ClientError::NotRunning { interface, path: path.clone(), start }
         }
-        io::ErrorKind::PermissionDenied => ClientError::Denied(path.clone()),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
             ClientError::Silent(path.clone(), deadline)
         }

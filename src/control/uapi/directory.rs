@@ -55,6 +55,30 @@ pub(crate) fn is_served(path: &Path) -> bool {
     }
 }
 
+/// Returns true unless a control socket that this user cannot open is known to be absent.
+///
+/// A closed directory outlives its sockets, and hides whether one exists. But every user may list
+/// the sockets of the network namespace, with the paths to which they were bound.
+pub(super) fn may_be_served(path: &Path) -> bool {
+    if fs::symlink_metadata(path).is_ok() {
+        return true;
+    }
+    let Ok(sockets) = fs::read("/proc/net/unix") else { return true };
+
+    let name = path.file_name().unwrap_or_default();
+    // /var/run is a link to /run, so only the end of the path is compared.
+    let shared = Path::new("/").join(path.strip_prefix("/var").unwrap_or(path));
+    let paths = [shared, Path::new(SERVICE_DIRECTORY).join(name)];
+    let sockets = String::from_utf8_lossy(&sockets);
+    let mut bound = paths.into_iter().flat_map(|path| [bind_path(&path), path]);
+    bound.any(|path| sockets.contains(&format!("{}\n", path.display())))
+}
+
+/// Returns the path to which hushwire binds a socket, before it renames the file to `path`.
+pub(super) fn bind_path(path: &Path) -> PathBuf {
+    path.with_extension("new")
+}
+
 /// Returns the control sockets in a directory; none if the directory is missing or unreadable.
 pub(crate) fn sockets_in(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();

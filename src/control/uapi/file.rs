@@ -13,7 +13,7 @@ use rustix::net::{
 use rustix::process::geteuid;
 
 use super::SOCKET_DIRECTORY;
-use super::directory::{connect_path, is_served, listen_path};
+use super::directory::{bind_path, connect_path, is_served, listen_path};
 use crate::text::shell;
 
 /// The reason why a socket cannot be created.
@@ -109,7 +109,7 @@ pub fn is_served_for(interface: &str) -> bool {
 /// The socket is bound to a temporary name, and renamed once it listens, because `wg` deletes a
 /// socket on which nobody listens.
 fn bind_private(path: &Path) -> io::Result<UnixListener> {
-    let new = path.with_extension("new");
+    let new = bind_path(path);
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

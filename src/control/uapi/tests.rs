@@ -557,3 +557,22 @@ fn wg_shows_and_sets_the_device() {
     let refused = wg(&["set", &interface, "listen-port", "9"], "");
     assert_eq!(refused, (false, "Unable to modify interface: Address already in use\n".into()));
 }
+
+/// Root is not kept out by the mode, so only an ordinary user's run tests the closed directory.
+#[test]
+fn closed_directory_is_a_denial_only_while_its_socket_is_served() {
+    let scratch = Scratch::new();
+    let fetch = || {
+        let set_mode = |mode| std::fs::set_permissions(&scratch.0, PermissionsExt::from_mode(mode));
+        set_mode(0).unwrap();
+        let result = fetch_status_in(&scratch.0);
+        set_mode(0o700).unwrap();
+        result.unwrap_err()
+    };
+    let _other = listen(&socket_path(&scratch.0, "other0"), 0o700).unwrap();
+    assert!(matches!(fetch(), ClientError::NotRunning { .. }));
+
+    let _served = listen(&socket_path(&scratch.0, "test0"), 0o700).unwrap();
+    let is_root = rustix::process::geteuid().is_root();
+    assert_eq!(matches!(fetch(), ClientError::Denied(_)), !is_root);
+}
