@@ -32,7 +32,7 @@ pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
     listened.map_err(|error| {
         let hint = match error.raw_os_error() {
             Some(libc::EADDRINUSE) => format!(
-                "stop the process that uses it (`ss -tlpn 'sport = :{port}'` shows it), or change the port in this \
+                "stop the process that uses it (`ss -tanp 'sport = :{port}'` shows it), or change the port in this \
                  machine's endpoint in your copy of the file, and roll that out"
             ),
             Some(libc::EACCES) => low_port_fix().to_owned(),

@@ -70,7 +70,7 @@ pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<
             let port = address.port();
             let hint = match error.raw_os_error() {
                 Some(libc::EADDRINUSE) => format!(
-                    "; stop the process that uses the port (`ss -ltnp 'sport = :{port}'` shows it), or set another one"
+                    "; stop the process that uses the port (`ss -tanp 'sport = :{port}'` shows it), or set another one"
                 ),
                 Some(libc::EADDRNOTAVAIL) => {
                     format!("; all machines have this file, so write \":{port}\" for every address")
