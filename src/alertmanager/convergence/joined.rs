@@ -20,6 +20,7 @@ use crate::alertmanager::live_cluster::{is_covered_by_strict, quick_restart};
 use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::observe::api::Api;
 use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::observe::supervised::Supervisor;
 use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
@@ -34,8 +35,9 @@ const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const ASK_DOCTOR: &str = "`hushwire doctor` names the fix";
 const BLOCKED: &str = "Alertmanager runs without the launcher, and strict blocks its gossip. Deploy no other member \
-    yet. For a service, run `hushwire attach UNIT`. For a container, restore the launcher in its file, and deploy it \
-    again; `hushwire doctor` has the details";
+    yet";
+const RESTORE_LAUNCHER: &str = "For a service, run `hushwire attach UNIT`. For a container, \
+    restore the launcher in its file, and deploy it again; `hushwire doctor` has the details";
 
 /// The cluster that this machine's member has joined. Machines are given by their names.
 pub(crate) struct Joined {
@@ -155,7 +157,11 @@ impl JoinCheck {
             return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
         }
         if !self.allows_blocked_member && is_blocked(&observed, config, status) {
-            return Err(NotJoined::Yet(vec![format!("{}: {BLOCKED}", own.name)]));
+            let text = match Supervisor::is_any_here() {
+                true => format!("{}: {BLOCKED}; `hushwire doctor` has the fix", own.name),
+                false => format!("{}: {BLOCKED}. {RESTORE_LAUNCHER}", own.name),
+            };
+            return Err(NotJoined::Yet(vec![text]));
         }
         let interface = &status.interface.name;
         let label = self.label.clone().or_else(|| observed.label());

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
 use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster;
+use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
@@ -195,6 +196,11 @@ fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String
 
 /// Returns how an Alertmanager outside the overlay gets onto it.
 fn outside_fix(status: &Status) -> Option<String> {
+    // Beside `hushwire run`, there is nothing to attach.
+    if Supervisor::is_any_here() {
+        return None;
+    }
+
     let path = &status.configuration.as_ref()?.path;
     // Another line of the status reports an invalid file.
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
