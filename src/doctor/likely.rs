@@ -15,6 +15,7 @@ use crate::overlay;
 
 /// Returns the fix for a failure. If that is nothing but missing datagrams, the likely cause precedes the general fix.
 pub(super) fn fix(facts: &Facts, cause: Cause, subject: &Subject, general: String) -> String {
+    let general = with_missing_key(facts, cause, subject, general);
     if is_unexplained(cause)
         && let Some(likely) = find(facts, subject)
     {
@@ -23,6 +24,25 @@ pub(super) fn fix(facts: &Facts, cause: Cause, subject: &Subject, general: Strin
         return format!("{condition}{likely}. Otherwise, {general}");
     }
     general
+}
+
+/// Adds that a silent peer may lack this machine's key, to which WireGuard sends no response.
+fn with_missing_key(facts: &Facts, cause: Cause, subject: &Subject, general: String) -> String {
+    let (Some(config), Ok(status)) = (&facts.config, &facts.status) else { return general };
+    let file = match (cause, subject) {
+        (Cause::Silent | Cause::NeverConnected, Subject::Peer(name)) => format!("file of {name}"),
+        (Cause::Isolated, Subject::ThisMachine) => "file of the other machines".to_owned(),
+        _ => return general,
+    };
+
+    if !config.interface.is_key_changing {
+        return format!("{general}. The {file} may also lack this machine's key");
+    }
+    format!(
+        "a key rotation is under way, and the {file} may lack this machine's key, {}: copy the new \
+         file there, and run `hushwire reload`. If it has that key, {general}",
+        status.interface.public_key
+    )
 }
 
 fn find(facts: &Facts, subject: &Subject) -> Option<String> {
