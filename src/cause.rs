@@ -451,7 +451,8 @@ causes! {
     }
     Hung = "hung", Identified, "Gossip port", Same {
         message: "it responds neither on its API nor on its gossip port",
-        fix: "restart it if it is frozen, or give it more CPU time and memory",
+        fix: "first read its log: it may be out of file descriptors (\"too many open files\"). \
+            Otherwise, restart it if it is frozen, or give it more CPU time and memory",
     }
     PeerAddress = "peer_address", Identified, "Gossip port", Launcher {
         message: "{detail}, the address of {peer}",
@@ -472,7 +473,8 @@ causes! {
     OpenPort = "open_port", Identified, "Open port", Launcher {
         message: "{detail}",
         fix: "if that is a proxy, remove the sections for gossip from it once all members have moved. Stop it only if it \
-            serves nothing else. For any other program, close this port to other hosts",
+            serves nothing else. For any other program, close this port to other hosts, or set \
+            `[gossip] port` to another one",
     }
     AdvertisedAddress = "advertised_address", Identified, "Advertised address", Launcher {
         message: "it advertises {detail}",
@@ -564,6 +566,13 @@ causes! {
         message: "its user can read the key {detail}",
         fix: "give that file the owner root and the mode 0600, and run Alertmanager as another user. If \
             Alertmanager may have been compromised, rotate the key",
+    }
+
+    // A neighbour of Alertmanager.
+    PortInUse = "port_in_use", Identified, "Gossip port", Same {
+        message: "{detail}, so the gossip port is not free for the overlay",
+        fix: "set `[gossip] port` to a port that is free on all machines, allow it in [filter] \
+            instead of the old one, and roll the file out",
     }
 }
 

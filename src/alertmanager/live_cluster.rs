@@ -428,8 +428,13 @@ fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Excep
 fn proxy_holds_host_port(port: u16) -> bool {
     let on_host = Process { pid: std::process::id() }.in_its_netns(listeners::all);
     let on_port = on_host.into_iter().flatten().filter(|it| it.address.port() == port);
-    let mut owners = on_port.filter_map(|listener| Some(listener.process?.name()));
-    owners.any(|name| PROXIES.iter().any(|proxy| name.starts_with(proxy)))
+    on_port.filter_map(|listener| listener.process).any(is_proxy)
+}
+
+/// Returns true if a process is of a program that can carry gossip between machines.
+pub(crate) fn is_proxy(process: Process) -> bool {
+    let name = process.name();
+    PROXIES.iter().any(|proxy| name.starts_with(proxy))
 }
 
 /// Returns the Alertmanagers of this network namespace, and those in its containers.

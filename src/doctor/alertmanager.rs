@@ -1,10 +1,11 @@
 //! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says about the cluster.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
+use std::{fs, io};
 
 use ipnet::IpNet;
 
@@ -16,8 +17,10 @@ use super::peers::PeerResult;
 use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
 use super::{latency, paging, parallel, timers};
+use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
+use crate::alertmanager::install::port_holder::{self, PortHolder};
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, Advice};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
@@ -55,6 +58,8 @@ pub(super) struct LocalAlertmanager<'a> {
     listed: Result<Alive, Error>,
     /// The failure if the launcher runs it alone, or in a migration.
     launch: Option<Check>,
+    /// Another program that has its gossip port.
+    holder: Option<PortHolder>,
     /// How it gets the launcher, if it runs in a container.
     container_fix: Option<String>,
 }
@@ -68,6 +73,7 @@ struct Inside {
     label: String,
     listed: Result<Alive, Error>,
     launch: Option<Check>,
+    holder: Option<PortHolder>,
 }
 
 impl Inside {
@@ -80,6 +86,12 @@ impl Inside {
             thread::sleep(START_TIMEOUT);
             observed = Observed::at(overlay, own.port());
         }
+
+        let may_be_member = |it| port_holder::may_be_member(it, &observed.listeners, own.port());
+        // A program that gossips on the overlay address itself is the member, whatever its name.
+        let has_member = observed.listeners.iter().filter(|it| it.address == own).count() > 1;
+        let holder =
+            PortHolder::find(&observed.listeners, own, |it| has_member || may_be_member(it));
 
         let mut listeners = observed.listeners.clone();
         if listeners.iter().any(|listener| listener.address == own) {
@@ -95,7 +107,7 @@ impl Inside {
         let label = observed.label().or_else(|| fetch_label(interface)).unwrap_or_default();
         let listed = observed.members(&label);
 
-        Self { observed, listeners, outdated, label, listed, launch: check_launch() }
+        Self { observed, listeners, outdated, label, listed, launch: check_launch(), holder }
     }
 }
 
@@ -117,7 +129,7 @@ impl<'a> LocalAlertmanager<'a> {
         let own = SocketAddr::new(config.own_address()?, config.gossip_port());
         let overlay: Vec<_> = status.interface.address.iter().map(IpNet::addr).collect();
 
-        let Inside { observed, listeners: mut gossip, outdated, label, listed, launch } =
+        let Inside { observed, listeners: mut gossip, outdated, label, listed, launch, holder } =
             match netns.inside(|| Inside::observe(&facts.interface, &overlay, own)) {
                 Ok(inside) => inside,
                 Err(error) => return Some(Err(error)),
@@ -133,6 +145,9 @@ impl<'a> LocalAlertmanager<'a> {
             gossip.extend(outside);
         }
         retain_reachable_gossip(&mut gossip, config, &overlay);
+        if !gossip.iter().any(|listener| listener.address == own) {
+            remove_unrelated_programs(&mut gossip, own.port());
+        }
 
         Some(Ok(Self {
             config,
@@ -144,6 +159,7 @@ impl<'a> LocalAlertmanager<'a> {
             label,
             listed,
             launch,
+            holder,
             container_fix: super::container::launcher_fix(&status.interface, netns),
         }))
     }
@@ -160,7 +176,7 @@ impl<'a> LocalAlertmanager<'a> {
     /// Returns true if it has no gossip port at all: it does not run, or runs alone.
     pub(super) fn is_missing(&self) -> bool {
         match &self.launch {
-            _ if self.is_listening() => false,
+            _ if self.is_listening() || self.holder.is_some() => false,
             Some(launch) => is_alone(launch),
             None => self.gossip.iter().all(|listener| self.is_in_overlay(listener)),
         }
@@ -179,6 +195,12 @@ impl<'a> LocalAlertmanager<'a> {
         is_pod: bool,
     ) -> Vec<Check> {
         let mut checks = Vec::new();
+        if let Some(holder) = self.holder.as_ref().filter(|it| !self.carries_live_cluster(it)) {
+            let mut failure = Check::diagnosed(Cause::PortInUse, holder.message(), holder.fix());
+            self.absorb_own_stray(&mut failure, facts, netns, strays);
+            return vec![failure];
+        }
+
         if self.is_listening() {
             checks = self.check_listening(facts, netns, healthy, strays, recipe, is_pod);
             if let Some(failure) = checks.iter_mut().find(|check| check.is_failure()) {
@@ -197,6 +219,12 @@ impl<'a> LocalAlertmanager<'a> {
             checks.push(Check::warning(Cause::NoOtherMember, ""));
         }
         checks
+    }
+
+    /// Returns true if the holder of the port is a proxy of a cluster that has yet to move.
+    fn carries_live_cluster(&self, holder: &PortHolder) -> bool {
+        holder.is_proxy()
+            && matches!(live_cluster::advice(self.config, String::new), Some(Advice::Member(_)))
     }
 
     /// Returns the failure for an Alertmanager that does not listen on the overlay.
@@ -303,6 +331,7 @@ impl<'a> LocalAlertmanager<'a> {
             checks.push(strict);
         }
 
+        checks.extend(process.and_then(check_launcher_copy));
         checks.extend(self.check_api(netns));
         checks
     }
@@ -507,6 +536,32 @@ fn running_alone(process: Process) -> Check {
         return failure.with_fix(fix);
     }
     failure
+}
+
+/// Returns a note if a container starts through the host's copy of another binary than this one.
+fn check_launcher_copy(member: Process) -> Option<Check> {
+    let uses_copy = member.other_container().is_some()
+        && member.launch_mode().is_some()
+        && member.locate(Path::new(LAUNCHER)).exists();
+    if !uses_copy || fs::read(LAUNCHER).ok()? == fs::read("/proc/self/exe").ok()? {
+        return None;
+    }
+
+    let message = format!(
+        "its copy of the launcher, {LAUNCHER}, differs from this hushwire, as after an upgrade"
+    );
+    Some(Check::note(message).with_fix(format!(
+        "run `hushwire install-launcher {LAUNCHER_DIRECTORY}`; the container uses the new copy \
+         from its next start"
+    )))
+}
+
+/// Removes the sockets on `port` whose program is neither a member nor known to forward to one.
+fn remove_unrelated_programs(listeners: &mut Vec<Listener>, port: u16) {
+    let all = listeners.clone();
+    let is_related =
+        |it| port_holder::is_forwarder(it) || port_holder::may_be_member(it, &all, port);
+    listeners.retain(|it| it.address.port() != port || it.process.is_none_or(is_related));
 }
 
 /// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside it.

@@ -102,6 +102,10 @@ impl LocalMember<'_> {
             }
             (_, Response::Nothing) => {
                 failure(Cause::MissingMember, "its gossip port does not respond to a state request")
+                    .with_fix(format!(
+                        "read Alertmanager's log on {peer}, and run `hushwire doctor` there: it may be \
+                         out of file descriptors, or another program may have the port"
+                    ))
             }
             _ => failure(Cause::MissingMember, "").with_fix(
                 "compare --cluster.label and --cluster.tls-config of both. They log the reason with --log.level=debug",

@@ -1,6 +1,7 @@
 //! Changes how an Alertmanager starts, and undoes that. It runs as root, from a command or a package script.
 //!
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
+//! - [`port_holder`]: another program that has the gossip port
 //! - [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file
@@ -8,5 +9,6 @@
 pub(crate) mod attach;
 pub(crate) mod debian;
 pub(crate) mod edit;
+pub(crate) mod port_holder;
 pub(crate) mod uninstall;
 pub(crate) mod verify;

@@ -3,7 +3,7 @@
 //! [`attach_container`] does the same for `docker:NAME`.
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -15,15 +15,20 @@ use super::{
     remark, rolling,
 };
 use crate::alertmanager::convergence::joined::Joined;
+use crate::alertmanager::flags::LISTEN;
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::attach::{self, Applied, Restart};
+use crate::alertmanager::install::port_holder::PortHolder;
 use crate::alertmanager::install::verify::Peers;
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners;
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::{self, Service};
 use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
+use crate::doctor::OverlayNetns;
 use crate::doctor::drift::Drift;
 use crate::health::status::Status;
 use crate::overlay;
@@ -228,6 +233,7 @@ fn move_unit(
         Restart::Yes
     };
     if !is_applied {
+        check_gossip_port(service, config, running.as_deref(), restart)?;
         guard.begin_change();
     }
 
@@ -345,6 +351,42 @@ fn refuse_blocked_migration(service: &Service, config: &Config) -> Result<(), Fa
              Then copy the file to {} on all machines, and reload",
             config.path.display()
         )));
+    }
+    Ok(())
+}
+
+/// Reports another program on the gossip port. Fails if a restart could only end in a rollback.
+fn check_gossip_port(
+    service: &Service,
+    config: &Config,
+    running: Option<&Status>,
+    restart: Restart,
+) -> Result<(), Failure> {
+    let own = running.and_then(|status| member_address(status, config));
+    let own = own.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
+    let member = service.alertmanager();
+    let is_in_service =
+        |it: Process| Some(it) == member || it.unit().as_deref() == Some(service.name());
+    // Another port would not help a second member of the same overlay.
+    let is_member =
+        |it: Process| is_in_service(it) || it.flags().value(LISTEN) == Some(own.to_string());
+
+    let netns = running.map_or(OverlayNetns::Own, |status| OverlayNetns::of(status, Some(config)));
+    let holder = netns.inside(|| PortHolder::find(&listeners::all(), own, is_member));
+    // Without the namespace, the check after the restart decides.
+    let Ok(Some(holder)) = holder else { return Ok(()) };
+
+    let problem = format!("{}: {}", holder.message(), holder.fix());
+    match restart {
+        // The service itself may release the port, if its flags were edited.
+        Restart::OnOverlay | Restart::IntoCluster
+            if service.should_run() && !is_in_service(holder.process) =>
+        {
+            return Err(Failure::failed(format_args!("{problem}.\nNothing was changed.")));
+        }
+        // In the quick restart, a proxy keeps the port until its member restarts.
+        Restart::No if holder.is_proxy() => {}
+        _ => warn(Some(problem)),
     }
     Ok(())
 }

@@ -129,6 +129,7 @@ END
 }
 
 failed_attach() {
+  local before
   with_strict_tunnel
   # This unit cannot start through a shell.
   unit closed <<<"ExecStart=/usr/local/bin/am $BASICS --cluster.listen-address="$'\nInaccessiblePaths=/bin/sh'
@@ -137,6 +138,19 @@ failed_attach() {
   refuses 'rolled back' hushwire attach closed
   listens ''
   forget closed
+
+  # Another program has the gossip port.
+  unit neighbour <<<'ExecStart=/usr/bin/perl -MIO::Socket::INET -e "sleep for IO::Socket::INET->new(LocalPort => 9094, Listen => 9)"'
+  unit plain <<<"ExecStart=/usr/local/bin/am $BASICS --cluster.listen-address="
+  restart neighbour
+  restart plain
+  listens 0.0.0.0:9094
+  before=$(main_pid plain)
+  refuses 'neighbour.service) listens on 0.0.0.0:9094' hushwire attach plain
+  said 'set `[gossip] port`'
+  [[ $(main_pid plain) == "$before" ]] || fail 'attach has restarted it in vain'
+  forget plain
+  forget neighbour
 
   # Another Alertmanager has the gossip port.
   restart "$DEBIAN"

@@ -105,7 +105,7 @@ refuses_rootless_sockets() {
   for directory in /run/user/1000 /srv/rootless; do
     succeeds sh -ec 'install -d -o nobody -m 700 $0; ln -s /run/docker.sock $0/' "$directory"
     printf '[docker]\nsocket = "%s/docker.sock"\n' "$directory" >>"$file"
-    changes_nothing refuses 'use the sidecar instead' hushwire attach docker:future
+    changes_nothing refuses 'use `hushwire run` instead' hushwire attach docker:future
     sed -i '/^\[docker\]/,$d' "$file"
     succeeds rm -r "$directory"
   done
@@ -278,10 +278,10 @@ container_slips() {
   printf '[docker]\nsocket = "/run/user/1000/docker.sock"\n' >>"$tree/etc/hushwire/hushwire.toml"
   restart hushwire
   doctor_says 'cannot use the socket /run/user/1000/docker.sock'
-  said 'use the sidecar instead'
+  said 'use `hushwire run` instead'
   ! grep drop-in "$work/said" || fail 'doctor asks for the drop-in that is there'
   succeeds hushwire status
-  said 'use the sidecar instead'
+  said 'use `hushwire run` instead'
 }
 
 # The commands without `attach`: a typo, an unreadable file, and no drop-in.
@@ -332,6 +332,15 @@ container_lifecycle() {
   reinstall
   is_whole_within 30
   [[ $(container_process) == "$started" ]] || fail 'an upgrade of hushwire has restarted the container'
+
+  # The package does not update the launcher's copy.
+  type_in 'cp /usr/bin/hushwire /root/other; echo >>/root/other; /root/other install-launcher /opt/hushwire'
+  succeeds hushwire doctor
+  said 'run `hushwire install-launcher /opt/hushwire`'
+  succeeds hushwire install-launcher /opt/hushwire
+  succeeds hushwire doctor
+  has_not_said install-launcher
+
   restart docker
   is_whole_within 60
 

@@ -454,3 +454,75 @@ fn probe_that_is_too_short_for_the_distance_is_named() {
     let output = lab.machine(1).attempt("unshare", &container);
     assert_eq!(failures(&output), ["Alertmanager: not checked"], "{output:?}");
 }
+
+#[test]
+fn program_that_holds_the_gossip_port_is_not_taken_for_the_member() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let is_named = |what: &str, pid: u32| {
+        let text = diagnosed(&tunnels[0], what, &["Alertmanager: Gossip port"]);
+        assert_says(&text, &format!("(PID {pid}"));
+        assert_says(&text, "set `[gossip] port`");
+        assert!(!text.contains("attach") && !text.contains("can join"), "{text}");
+    };
+    let launch =
+        || Alertmanager::start_through(machine, &tunnels[0].launcher(&[]), CONFIGURATION, &[]);
+
+    for address in ["0.0.0.0:9094", "[::]:9094", "10.99.0.1:9094"] {
+        let _neighbour = machine.listen(address).expect("cannot listen");
+        is_named(address, std::process::id());
+    }
+    {
+        let _neighbour = machine.udp("0.0.0.0:9094").expect("cannot bind");
+        let _member = launch();
+        is_named("UDP, beside a member that runs alone", std::process::id());
+    }
+    {
+        let _neighbour = machine.listen("192.0.2.1:9094").expect("cannot listen");
+        let text = diagnosed(&tunnels[0], "another address", &["Alertmanager: Gossip port"]);
+        assert_says(&text, "no Alertmanager listens");
+    }
+
+    let files = Scratch::new("alertmanager");
+    let directory = files.path().display();
+    std::fs::write(files.path().join("config"), CONFIGURATION).expect("cannot write a file");
+    let start_other = |flags: &[&str]| {
+        let config = format!("--config.file={directory}/config");
+        let storage = format!("--storage.path={directory}/data");
+        let words = [&[&config[..], &storage], flags].concat();
+        let other = machine.start("prometheus-alertmanager", &words);
+        let address = "127.0.0.1:9094".parse().expect("an address");
+        wait_for("its port", seconds(30), || machine.connect(address, seconds(1)).ok());
+        other
+    };
+    {
+        let other = start_other(&["--web.listen-address=:9094", "--cluster.listen-address="]);
+        is_named("the API of an Alertmanager", other.id());
+    }
+    let other =
+        start_other(&["--web.listen-address=:9193", "--cluster.advertise-address=192.0.2.1:9094"]);
+    let _member = launch();
+    is_named("another Alertmanager", other.id());
+}
+
+/// A peer does not respond to a key that it does not know, so this looks like a network fault.
+#[test]
+fn peer_that_has_missed_a_key_rotation_is_suspected_of_lacking_the_key() {
+    let lab = Lab::new(2);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let identities = Vec::from_iter(identities.into_iter().map(Identity::with_tcp));
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    let key = PrivateKey::from_random(random_bytes());
+    let (old, new) = (identities[0].public_key(), key.public_key().to_string());
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    tunnels[0].write_secret("private.key", &key.to_base64());
+    tunnels[0].write_config(&file.replace(&format!("{old:?}"), &format!("{:?}", [&old, &new])));
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+
+    let (said, _) = wait_for("a silent peer", seconds(60), || {
+        Some(tunnels[0].said("doctor")).filter(|said| said.contains("does not answer"))
+    });
+    println!("{said}");
+    assert_says(&said, &format!("the file of machine2 may lack this machine's key, {new}"));
+}

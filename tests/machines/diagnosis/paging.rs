@@ -136,6 +136,7 @@ fn frozen_alertmanager_is_a_failure() {
     members[0].process().signal(Signal::SIGSTOP);
     let text = diagnosed(&tunnels[0], "frozen", &["Alertmanager: Gossip port"]);
     assert_says(&text, "it responds neither on its API nor on its gossip port");
+    assert_says(&text, "first read its log");
     members[0].process().signal(Signal::SIGCONT);
     all_healthy(&tunnels);
 }

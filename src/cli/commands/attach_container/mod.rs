@@ -16,10 +16,12 @@ use super::{Environment, Failure, print_outcome, remark};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::{LISTEN, Migration};
+use crate::alertmanager::install::port_holder::PortHolder;
 use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, LiveCluster};
 use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
@@ -101,6 +103,9 @@ pub(super) fn attach(
     let mut text = wrap::lines(&describe(request, &host, found.as_ref(), attached));
     if let Some(container) = &found {
         text += &instructions(request, config, container);
+        if let Some(holder) = port_holder(container, config) {
+            remark(format_args!("warning: {}: {}", holder.message(), holder.fix()));
+        }
     } else if let Some(running) = running {
         text += &wrap::lines(&format!("{running}: if you meant that, attach it instead."));
     }
@@ -304,6 +309,20 @@ fn refuse_harm(
         )));
     }
     Ok(())
+}
+
+/// Returns another program that has the gossip port in the network namespace of a container.
+fn port_holder(container: &Inspected, config: &Config) -> Option<PortHolder> {
+    let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+    let is_member = |it: Process| it.container().is_some_and(|(_, id)| id == container.details.id);
+    let find = || PortHolder::find(&listeners::all(), own, is_member);
+    let holder = match container.details.is_on_host_network() {
+        true => find(),
+        false => container.process?.in_its_netns(find)?,
+    };
+    // The proxy of a live cluster keeps the port until its member restarts.
+    let is_live = || container.process.is_some_and(|it| LiveCluster::of(it, config).is_some());
+    holder.filter(|holder| !(holder.is_proxy() && is_live()))
 }
 
 /// Fails if only this command, and not the service, could ask Docker for the container.

@@ -1,0 +1,108 @@
+//! Finds another program that has the gossip port, so that the member cannot listen on the overlay.
+//!
+//! Each function must run in the member's network namespace. A hidden process is never blamed.
+
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use super::attach::possible_members;
+use crate::alertmanager::launch_mode::LaunchMode;
+use crate::alertmanager::live_cluster::{self, is_proxy};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners::{self, Listener};
+use crate::cause::{Cause, Context};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The programs that hold the published ports of containers.
+const PUBLISHERS: [&str; 4] = ["docker-proxy", "dockerd", "conmon", "rootlessport"];
+
+/// A process with a socket that conflicts with the member's gossip address.
+pub(crate) struct PortHolder {
+    pub(crate) process: Process,
+    address: SocketAddr,
+}
+
+impl PortHolder {
+    /// Returns the holder of `own`, unless that is the gossip socket of the member itself.
+    pub(crate) fn find(
+        listeners: &[Listener],
+        own: SocketAddr,
+        is_member: impl Fn(Process) -> bool,
+    ) -> Option<Self> {
+        listeners.iter().filter(|listener| listener.accepts(own)).find_map(|listener| {
+            let process = listener.process?;
+            // An Alertmanager that gossips elsewhere, or not at all, can have its API on this port.
+            let is_api = process.is_alertmanager() && has_api_on(process, own.port());
+            let is_other = is_api || !is_member(process);
+            (is_other && covers_family(listener, own))
+                .then_some(Self { process, address: listener.address })
+        })
+    }
+
+    /// Returns true if it may carry the gossip of a cluster that has not moved yet.
+    pub(crate) fn is_proxy(&self) -> bool {
+        is_proxy(self.process)
+    }
+
+    pub(crate) fn message(&self) -> String {
+        let Self { process, address } = self;
+        let unit = process.unit().map(|unit| format!(", {unit}")).unwrap_or_default();
+        let detail =
+            &format!("{} (PID {}{unit}) listens on {address}", process.name(), process.pid);
+        Cause::PortInUse.message(Context { detail, ..Context::default() })
+    }
+
+    pub(crate) fn fix(&self) -> String {
+        let release = match self.is_proxy() {
+            true => "If that proxy has carried the old gossip, remove this port from it instead",
+            false => "Or move that listener to another port",
+        };
+        format!("{}. {release}", Cause::PortInUse.fix(Context::default()))
+    }
+}
+
+/// Returns true if a process with a socket on `port` may be the member, or forward to it.
+///
+/// This is for a caller that does not know which process is the member.
+pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16) -> bool {
+    let others: Vec<_> = possible_members().into_iter().filter(|it| *it != process).collect();
+    if process.may_gossip() {
+        // The launcher runs the member alone if another Alertmanager has the port.
+        let is_alone = |other: &Process| other.launch_mode() == Some(LaunchMode::Alone);
+        return process.launch_mode().is_some() || !others.iter().any(is_alone);
+    }
+    if is_forwarder(process) {
+        return others.is_empty() && !live_cluster::processes().is_empty();
+    }
+
+    // A program with another name, such as Grafana, gossips over both protocols.
+    let own = || listeners.iter().filter(|it| it.process == Some(process));
+    let has = |is_tcp| own().any(|it| it.address.port() == port && it.is_tcp == is_tcp);
+    others.is_empty() && has(true) && has(false)
+}
+
+/// Returns true if a process is a proxy, or publishes a container's port.
+pub(crate) fn is_forwarder(process: Process) -> bool {
+    is_proxy(process) || PUBLISHERS.contains(&process.name().as_str())
+}
+
+fn has_api_on(alertmanager: Process, port: u16) -> bool {
+    let flags = alertmanager.flags();
+    let api = flags.value("--web.listen-address").unwrap_or_default();
+    api.ends_with(&format!(":{port}")) && flags.gossip_port() != Some(port)
+}
+
+/// Returns false for a listener that has all addresses of only the other family.
+fn covers_family(listener: &Listener, own: SocketAddr) -> bool {
+    match (listener.address.is_ipv4(), own.is_ipv4()) {
+        (true, false) => false,
+        // The list of sockets does not show IPV6_V6ONLY.
+        (false, true) if listener.is_tcp => {
+            let ipv4 = listeners::local(listener.address);
+            let connected = TcpStream::connect_timeout(&ipv4, CONNECT_TIMEOUT);
+            !connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        }
+        _ => true,
+    }
+}
