@@ -1,8 +1,12 @@
-//! Finds a live cluster outside the overlay, which `strict` would cut, and says how it moves.
+//! Finds a live cluster outside the overlay, whose gossip `strict` would block, and advises how to
+//! migrate it.
 //!
-//! A cluster is live if a local Alertmanager lists another member now. An open port or a peer flag shows none: a new
-//! Alertmanager has the one, and the last member of a cluster has both. Only commands may ask, since the answers are untrusted.
-//! They ask only an Alertmanager that may be this machine's member, or whose gossip `strict` would block.
+//! A cluster is live if a local Alertmanager currently lists another member. An open gossip port
+//! does not prove a cluster, because a new Alertmanager has one too. Nor does `--cluster.peer`,
+//! because the peers may be gone.
+//!
+//! The responses are untrusted, so only commands send these queries, never the daemon. They query
+//! only an Alertmanager that may be this machine's member, or whose gossip `strict` would block.
 
 use std::iter::{once_with, successors};
 use std::net::{IpAddr, SocketAddr};
@@ -25,15 +29,17 @@ use crate::health::warning::{DOCKER_GUIDE, STRICT_COMES_LAST};
 use crate::overlay::{self, Users};
 use crate::text;
 
-/// How long a finished `systemctl reload` waits for its warning. systemd gives the whole command 10 s.
+/// How long `systemctl reload` waits for the check for a live cluster, once the reload itself is
+/// done. systemd gives the whole command 10 s.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
-/// The beginnings of the names of programs that carry gossip between machines. Docker's own port forwarding is none.
+/// Name prefixes of the proxies that may carry gossip between machines. Docker's own port
+/// forwarding does not count as a proxy.
 const PROXIES: [&str; 7] =
     ["haproxy", "socat", "stunnel", "ghostunnel", "nginx", "envoy", "traefik"];
 
 /// The live cluster of a local Alertmanager, in which a member has not moved to the overlay.
 pub(crate) struct LiveCluster {
-    /// Why it cannot move by an ordinary rolling restart.
+    /// Why the cluster cannot move by an ordinary rolling restart.
     pub(crate) exception: Option<Exception>,
     /// True if its members reach each other through local proxies.
     pub(crate) is_proxied: bool,
@@ -53,9 +59,10 @@ pub(crate) enum Exception {
 
 /// How to proceed with a live cluster.
 pub(crate) enum Advice {
-    /// The member of this machine is in one.
+    /// Advice for this machine's member, which is in a live cluster.
     Member(String),
-    /// A container is in one, and may be another team's. This may follow a finding's own fix, and never replaces it.
+    /// Advice about a container that is in a live cluster, but may belong to another team. It may
+    /// be appended to a finding's own fix, and must never replace that fix.
     Guess(String),
 }
 
@@ -65,21 +72,24 @@ pub(crate) struct PendingWarning(Receiver<Option<String>>);
 /// An Alertmanager outside the overlay that may be this machine's member.
 struct Candidate {
     process: Process,
-    /// True for a container that only its flags tie to this machine.
+    /// True for an Alertmanager in a container that we only guess, from its flags, to be this
+    /// machine's member.
     is_guess: bool,
 }
 
 /// The gossip port of an Alertmanager on this machine, and its cluster.
 struct Local {
     gossip: SocketAddr,
-    /// The owner of that port; `None` if it is in another network namespace.
+    /// The user who owns the gossip socket; `None` if the socket is in another network namespace.
     uid: Option<u32>,
     /// The other members that are outside the overlay.
     others: Vec<String>,
-    /// True if it advertises an address outside the overlay, and all other members have moved.
+    /// True if this member advertises an address outside the overlay, and all other members have
+    /// moved.
     is_last: bool,
     exception: Option<Exception>,
-    /// True if it lists another member at a loopback address.
+    /// True if this member lists another member at a loopback address, which indicates a local
+    /// proxy.
     is_proxied: bool,
     /// True if the installed rules of `strict` block its gossip. It may still list members that it meets through the tunnel.
     is_cut_off: bool,
@@ -91,20 +101,22 @@ impl LiveCluster {
         let flags = process.flags();
         flags.gossip_port()?;
         let Some(local) = Local::of(process, config) else {
-            // It is starting, so assume that the configured peers are alive.
+            // Alertmanager does not answer yet, so assume that its configured peers are alive.
             let assumed = Self { exception: None, is_proxied: false, is_assumed: true };
             return (!old_peers(&flags, config).is_empty()).then_some(assumed);
         };
 
         let Local { others, is_last, exception, is_proxied, is_cut_off, .. } = local;
-        // The last member joins the others on the overlay, wherever it has listened.
+        // An exception does not matter for the last member to move. It will join the others on the
+        // overlay, wherever it listened before.
         let is_live = !others.is_empty() || is_last && exception.is_none();
         (is_live && !is_cut_off).then_some(Self { exception, is_proxied, is_assumed: false })
     }
 }
 
 impl Exception {
-    /// Names the case, and its first step. `unit` is the word for the service in a command.
+    /// Describes the exception, and the first step to take. `unit` is the service's name, or a
+    /// placeholder, for the suggested command.
     pub(crate) fn advice(self, unit: &str) -> String {
         let quick = quick_restart();
         match self {
@@ -195,12 +207,13 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
 }
 
 impl PendingWarning {
-    /// Starts the requests. None goes to a container that is only a guess, since `strict` does not reach it.
+    /// Starts the check in a thread. It skips containers that are only guessed to be the member,
+    /// because `strict` does not affect them.
     pub(crate) fn start(config: &Config) -> Self {
         let (sender, receiver) = mpsc::channel();
         if config.is_strict() {
             let config = config.clone();
-            // Without a thread, the reload only lacks its warning.
+            // If the thread cannot be started, the reload goes on without the warning.
             let _ = thread::Builder::new().spawn(move || {
                 let mut candidates = candidates(&config);
                 candidates.retain(|candidate| !candidate.is_guess);
@@ -210,7 +223,8 @@ impl PendingWarning {
         Self(receiver)
     }
 
-    /// Returns the warning. Under systemd, a late one is given up, because a timeout would fail the reload.
+    /// Waits for the check, and returns its warning. Under systemd, the wait is limited, because
+    /// exceeding systemd's timeout would fail the reload.
     pub(crate) fn finish(self) -> Option<String> {
         #[expect(
             clippy::disallowed_methods,
@@ -282,7 +296,7 @@ fn other_gossip_ports(candidates: &[Candidate], config: &Config) -> Vec<Socket> 
             listeners.iter().find(|listener| listener.is_tcp && listener.address == socket.address);
         match listener.and_then(|listener| listener.process) {
             Some(owner) if candidates.iter().any(|candidate| candidate.process == owner) => false,
-            // With TLS, it has no UDP socket.
+            // Do not require a UDP socket of a known Alertmanager: with TLS, it has none.
             Some(owner) if owner.is_alertmanager() => true,
             _ => sockets.gossiping().any(|gossiping| gossiping == socket),
         }
@@ -290,7 +304,8 @@ fn other_gossip_ports(candidates: &[Candidate], config: &Config) -> Vec<Socket> 
     ports
 }
 
-/// Returns the Alertmanagers that may be the member, with the guesses last. It asks only the kernel.
+/// Returns the Alertmanagers that may be this machine's member, with the guesses last. This sends
+/// no request to any of them.
 fn candidates(config: &Config) -> Vec<Candidate> {
     let processes = processes();
     if processes.iter().any(|process| is_on_overlay(*process, config)) {
@@ -333,7 +348,8 @@ fn has_the_interface(process: Process, config: &Config) -> bool {
     addresses.is_some_and(|addresses| !addresses.is_empty())
 }
 
-/// Returns true if a container advertises the gossip port at an address outside it, as members on other machines need.
+/// Returns true if a container advertises the gossip port at an address that is not its own, such
+/// as the host's. That suggests a cluster with members on other machines.
 fn advertises_published_port(process: Process, config: &Config) -> bool {
     let Some(Ok(address)) = process.flags().value(ADVERTISE).map(|text| text.parse::<SocketAddr>())
     else {
@@ -344,7 +360,8 @@ fn advertises_published_port(process: Process, config: &Config) -> bool {
 }
 
 impl Local {
-    /// Returns `None` if its gossip port is closed, or does not answer yet.
+    /// Observes an Alertmanager process. Returns `None` if its gossip port is closed, or does not
+    /// answer yet.
     fn of(process: Process, config: &Config) -> Option<Self> {
         let local = process.in_its_netns(|| Self::observe(&Observed::of(process), config))??;
         Some(Self { uid: local.uid.filter(|_| process.is_in_this_namespace()), ..local })
@@ -365,9 +382,11 @@ impl Local {
         };
 
         if strict::is_outdated(gossip) && !gossip.ip().is_loopback() {
-            // The overlay was renumbered. It still lists its peers, and cannot reach them.
+            // The overlay's addresses have changed since Alertmanager started. It still lists its
+            // peers but cannot reach them, so the cluster is not live.
         } else if has_tls && observed.api.is_err() {
-            // Only the kernel can tell. With TLS, members keep their connections open.
+            // We can query neither the gossip port nor the API. With TLS, members keep their
+            // connections open, so the kernel's list of connections shows the other members.
             let clients = sockets::clients(gossip.port()).into_iter();
             let outside = clients.filter(|ip| !config.is_in_overlay(*ip));
             local.others = outside.map(|ip| ip.to_string()).collect();
@@ -377,19 +396,23 @@ impl Local {
         Some(local)
     }
 
-    /// Fills in what its member list shows. Returns `None` if it does not answer.
+    /// Fills in the fields that depend on Alertmanager's member list. Returns `None` if
+    /// Alertmanager does not answer.
     fn read_members(&mut self, observed: &Observed, config: &Config) -> Option<()> {
         let members = observed.members(&observed.label().unwrap_or_default()).ok()?;
         let has_moved_member =
             members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-        // In a new cluster, the first member that moves joins all others through the tunnel, and they then list each other.
+        // Do not mistake a new cluster for a live one. The first member that moves joins all others
+        // through the tunnel, so they list each other although they never had a peer flag.
         let had_no_peer =
             observed.flags.as_ref().is_some_and(|flags| old_peers(flags, config).is_empty());
         if members.len() == 1 || self.is_cut_off && had_no_peer && has_moved_member {
             return Some(());
         }
 
-        // Its own address is listed, perhaps also under a former name. Behind HAProxy, all members advertise the local proxy.
+        // Separate the member's own entries, including any under a former name, from the others. An
+        // advertised loopback address does not identify the member: behind HAProxy, all members
+        // advertise the local proxy.
         let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
         let is_own = |address: &SocketAddr| {
             Some(*address) == advertised && !address.ip().is_loopback()
@@ -410,7 +433,8 @@ impl Local {
     }
 }
 
-/// Returns the exception that a member's own gossip port shows.
+/// Returns why the member's listen address, or its use of TLS, rules out an ordinary rolling
+/// restart.
 fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Exception> {
     let ip = gossip.ip();
     if has_tls {
@@ -431,7 +455,7 @@ fn proxy_holds_host_port(port: u16) -> bool {
     on_port.filter_map(|listener| listener.process).any(is_proxy)
 }
 
-/// Returns true if a process is of a program that can carry gossip between machines.
+/// Returns true if a process is one of the known [`PROXIES`].
 pub(crate) fn is_proxy(process: Process) -> bool {
     let name = process.name();
     PROXIES.iter().any(|proxy| name.starts_with(proxy))
@@ -439,7 +463,8 @@ pub(crate) fn is_proxy(process: Process) -> bool {
 
 /// Returns the Alertmanagers of this network namespace, and those in its containers.
 pub(crate) fn processes() -> Vec<Process> {
-    // A guest system, as of LXC, starts its containers from a namespace of its own.
+    // Find the runtime that has started a container. If the runtime is in another network
+    // namespace, the container belongs to a guest system, such as under LXC.
     let runtime = |process: &Process| {
         let container = Some(process.container()?);
         successors(process.parent(), Process::parent).find(|parent| parent.container() != container)
@@ -449,7 +474,8 @@ pub(crate) fn processes() -> Vec<Process> {
             || runtime(process).is_some_and(|runtime| runtime.is_in_this_namespace())
     };
     let local = discover::processes().filter(Process::may_gossip).filter(is_local);
-    // The listen flag alone does not tell a renamed binary from the script that starts it.
+    // A process without Alertmanager's name must own a gossip port. The listen flag alone does not
+    // tell a renamed binary from the script that starts it.
     local.filter(|it| it.is_alertmanager() || observed::owns_gossip_port(*it)).collect()
 }
 

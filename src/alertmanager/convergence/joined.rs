@@ -1,10 +1,12 @@
 //! Decides whether this machine's member has joined, for `hushwire wait --joined` and `attach`.
 //!
-//! That holds if it is not alone, all members that answer on the overlay are one cluster, and no live member of that
-//! cluster is out of reach there. Any member can then move to the overlay by a restart, and rejoin through the tunnel.
+//! The member has joined if it is not alone, all members that answer on the overlay form one
+//! cluster, and every live member of that cluster answers on the overlay. Any member can then move
+//! to the overlay by a restart, and rejoin through the tunnel.
 //!
-//! A member that `strict` blocks still meets the others through the tunnel now and then, and has not joined. Only its own
-//! machine fails for that: in a new cluster and during a repair, the other members are blocked until their turn.
+//! A member that `strict` blocks does not count as joined, although it still exchanges state
+//! through the tunnel now and then. This fails the check only on that member's own machine, because
+//! in a new cluster and during a repair, the other members stay blocked until their turn comes.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,7 +31,8 @@ use crate::health::status::PeerStatus;
 use crate::health::warning::{Kind, Outside};
 use crate::text;
 
-/// Bounds for the time of one exchange. The upper one is what Alertmanager allows its peers.
+/// Bounds for the timeout of one state exchange. The maximum is Alertmanager's own timeout for its
+/// peers.
 const MIN_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,7 +63,7 @@ pub(crate) enum NotJoined {
 /// What the members that answer on the overlay say about each other.
 #[derive(Default)]
 pub(crate) struct Splits {
-    /// Why they are not one cluster; empty if they are.
+    /// Why the members do not form one cluster; empty if they do.
     pub(crate) causes: Vec<String>,
     /// How many members have accepted a connection.
     pub(crate) running: usize,
@@ -71,11 +74,13 @@ pub(crate) struct Splits {
 pub(crate) struct JoinCheck {
     /// The cluster label, if the user has given one.
     label: Option<String>,
-    /// The members that have answered only outside the overlay. They count as live while they are listed, or one stall
-    /// among many polls would pass the check.
+    /// The members that have answered only outside the overlay. They count as live for as long as
+    /// any member lists them. Otherwise the check would pass as soon as such a member missed one
+    /// poll.
     out_of_reach: Alive,
     reporters: Reporters,
-    /// The cut that the last poll has found. It fails one more, because a live member can be a suspect for a moment.
+    /// The last poll's message about a running machine that this machine cannot reach. It fails the
+    /// next poll too, because a live member can briefly be a suspect, and so appear to be gone.
     last_cut: Option<String>,
     allows_shared_turn: bool,
     allows_blocked_member: bool,
@@ -84,10 +89,10 @@ pub(crate) struct JoinCheck {
 /// The machines of the configuration, by whether their member can be queried.
 #[derive(Default)]
 struct Machines {
-    /// This machine comes first.
+    /// The members that can be queried, beginning with this machine's member.
     reachable: Vec<Member>,
     absent: Vec<String>,
-    /// Those of the absent ones from which nothing has arrived.
+    /// The absent machines whose tunnel is down, and which have sent no report.
     unheard: Vec<Unheard>,
 }
 
@@ -108,7 +113,8 @@ struct Responder {
 }
 
 impl Responder {
-    /// Returns the members that it waits for before it notifies: those whose names sort before its own.
+    /// Returns the members that this member waits for before it notifies: those whose names sort
+    /// before its own.
     fn ahead(&self) -> impl Iterator<Item = &Identity> {
         self.listed.union(&self.suspects).filter(|(_, name)| *name < self.identity.1)
     }
@@ -129,12 +135,15 @@ impl JoinCheck {
         Self { label, ..Self::default() }
     }
 
-    /// Returns the check before the launcher takes over the local member. That is the fix for one that `strict` blocks.
+    /// Returns the check to run before the local member moves to the overlay. It tolerates that
+    /// `strict` blocks the member, because the move fixes that.
     pub(crate) fn before_move() -> Self {
         Self { allows_blocked_member: true, ..Self::default() }
     }
 
-    /// Returns a check whose failure causes a rollback. A shared turn ends by itself, and a rollback would not end it sooner.
+    /// Returns the check whose failure causes a rollback. It tolerates two members at the same
+    /// position in the notification order: that resolves itself, and a rollback would not speed it
+    /// up.
     pub(crate) fn before_rollback() -> Self {
         Self { allows_shared_turn: true, ..Self::default() }
     }
@@ -169,7 +178,8 @@ impl JoinCheck {
 
         let reports = match fetch_cluster(interface) {
             Ok(reports) => reports,
-            // An earlier version cannot query the other machines, and leaves the decision to the members' responses.
+            // An older daemon cannot query the other machines. Decide by the members' responses
+            // alone.
             Err(ClientError::NotHushwire(_)) => Cluster::default(),
             Err(error) => return Err(NotJoined::Yet(vec![error.to_string()])),
         };
@@ -201,7 +211,8 @@ impl JoinCheck {
             return Err(NotJoined::Yet(missing));
         }
 
-        // Midway, members suspect each other now and then. Unlike the gossip port, the API lists a suspect too.
+        // During a migration, members suspect each other now and then. So add the members from the
+        // local API, which, unlike the gossip port, lists a suspect like any live member.
         if let (Ok(api), Some(local)) = (&observed.api, responders.first_mut()) {
             local.listed.extend(api.members());
         }
@@ -240,7 +251,8 @@ impl JoinCheck {
             return Err(NotJoined::Yet(vec![cut, ASK_DOCTOR.to_owned()]));
         }
 
-        // Only on the overlay: elsewhere, Alertmanager 0.25 can list a dead member forever.
+        // Wait for a member's previous instance to be dropped only if that member is on the
+        // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
         let has_moved = |it: &Responder| config.is_in_overlay(it.identity.0.ip());
         if !self.allows_shared_turn
             && let Some(cause) = shared_turn(&responders, has_moved)
@@ -248,8 +260,9 @@ impl JoinCheck {
             return Err(NotJoined::Yet(vec![cause]));
         }
 
-        // Our own connections pass a firewall that drops those of the peers, so only the daemon's probe shows one.
-        // Its result can be newer than the reports that name the firewall.
+        // Our own connections to the local gossip port pass even if a host firewall drops the
+        // peers' connections. Only the daemon's probe detects such a firewall, and its result can
+        // be newer than the reports that were checked above.
         if matches!(status.interface.gossip_port, GossipPort::Unknown | GossipPort::Dropped) {
             let text =
                 format!("no connection from {interface} has reached the gossip port here yet");
@@ -266,14 +279,16 @@ impl JoinCheck {
 }
 
 impl Unheard {
-    /// Returns the failure if another machine, or its member, has a sign of life from this one.
+    /// Returns a failure message if another machine, or its member, has a sign of life from this
+    /// unreachable machine.
     fn describe_cut(
         &self,
         witnesses: &[&Machine],
         responders: &[Responder],
         config: &Config,
     ) -> Option<String> {
-        // An address outside the overlay does not tell its machine.
+        // Keep the listed members that may run on this machine. That includes all addresses outside
+        // the overlay, because we cannot map those to a machine.
         let mut candidates = unanswered(responders);
         candidates.retain(|(at, _)| *at == self.member.address || !config.is_in_overlay(at.ip()));
         let listers = responders
@@ -299,12 +314,13 @@ fn is_blocked(observed: &Observed, config: &Config, status: &DaemonState) -> boo
     let Some(gossip) = observed.gossip.filter(|it| !config.is_in_overlay(it.ip())) else {
         return false;
     };
-    // On all addresses, it can still advertise the one on the overlay.
+    // A member that listens on all addresses is not blocked if it advertises its overlay address.
     let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
     if advertised.is_some_and(|it| config.is_in_overlay(it.ip())) {
         return false;
     }
-    // The daemon's warning can be a moment late, and reading the rules needs CAP_NET_ADMIN.
+    // Consult both sources: the daemon's warning can be a moment late, and reading the firewall
+    // rules needs CAP_NET_ADMIN.
     status.warnings.iter().any(|warning| warning.kind == Kind::Outside(Outside::CutOff))
         || is_covered_by_strict(gossip, config)
 }
@@ -320,7 +336,7 @@ pub(crate) fn own_member(config: &Config) -> Option<Member> {
 
 /// Returns why the members that answer on the overlay are not one cluster. Those that do not answer are ignored.
 ///
-/// The first member is that of this machine. Must be called in its network namespace.
+/// `members` must begin with this machine's member. Call this in that member's network namespace.
 pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let timeout = MIN_EXCHANGE_TIMEOUT;
     let answers = census::take(members, label, timeout);
@@ -338,9 +354,11 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
             Err(error) if index == 0 => {
                 own_problem = Some(describe(member, &error, Some(label), timeout))
             }
-            // Only a member with a certificate could tell more.
+            // The local member uses TLS, so errors from the others are expected: we have no
+            // certificate to query them with.
             Err(_) if has_tls => {}
-            // Another label, or TLS, makes another cluster.
+            // A member with a different label, or with TLS, cannot be in the local member's
+            // cluster.
             Err(error @ (Error::Closed | Error::Tls)) => {
                 found.push(describe(member, &error, Some(label), timeout));
             }
@@ -383,7 +401,8 @@ fn sort_machines(
         let machine = report_of(&tunnel.public_key);
         let report = machine.and_then(|machine| machine.report.as_ref());
         if report.is_some_and(|report| !report.attached) {
-            // The interface of a stopped container is gone.
+            // Count the member as absent: a machine has no interface while its container is
+            // stopped.
             machines.absent.push(format!("the overlay interface is not up on {name}"));
         } else if tunnel.up {
             if reporters.awaits(&tunnel.public_key, report.is_some()) {
@@ -458,7 +477,9 @@ fn splits(responders: &[Responder]) -> Vec<String> {
     splits
 }
 
-/// Describes two members that would notify together, because only one of them waits for a member's previous instance.
+/// Describes two members that have the same position in the notification order, and so would both
+/// notify. This happens if only one of them still lists the previous instance of a restarted
+/// member.
 fn shared_turn(members: &[Responder], has_moved: impl Fn(&Responder) -> bool) -> Option<String> {
     let successor = |of: &Identity| {
         members.iter().find(|it| has_moved(it) && it.identity.0 == of.0 && it.identity != *of)
@@ -480,7 +501,7 @@ fn shared_turn(members: &[Responder], has_moved: impl Fn(&Responder) -> bool) ->
 /// Returns true if one member lists another, directly or through the members that it lists.
 fn knows(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
     let mut known = BTreeSet::from([&from.identity]);
-    // Each round finds another member, or none is left to find.
+    // One round per member is enough: each round adds a member until the set is complete.
     for _ in all {
         for member in all {
             if known.contains(&member.identity) {

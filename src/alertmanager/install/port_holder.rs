@@ -1,6 +1,8 @@
-//! Finds another program that has the gossip port, so that the member cannot listen on the overlay.
+//! Finds another program that holds the gossip port, and so keeps the member from listening on the
+//! overlay.
 //!
-//! Each function must run in the member's network namespace. A hidden process is never blamed.
+//! Call each function in the member's network namespace. A socket whose process we cannot see is
+//! never reported.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -24,7 +26,8 @@ pub(crate) struct PortHolder {
 }
 
 impl PortHolder {
-    /// Returns the holder of `own`, unless that is the gossip socket of the member itself.
+    /// Returns the process that holds the gossip address `own`, unless the socket is the member's
+    /// own gossip socket.
     pub(crate) fn find(
         listeners: &[Listener],
         own: SocketAddr,
@@ -40,7 +43,8 @@ impl PortHolder {
         })
     }
 
-    /// Returns true if it may carry the gossip of a cluster that has not moved yet.
+    /// Returns true if the holder is a proxy, which may carry the gossip of a cluster that has not
+    /// moved yet.
     pub(crate) fn is_proxy(&self) -> bool {
         is_proxy(self.process)
     }
@@ -68,7 +72,8 @@ impl PortHolder {
 pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16) -> bool {
     let others: Vec<_> = possible_members().into_iter().filter(|it| *it != process).collect();
     if process.may_gossip() {
-        // The launcher runs the member alone if another Alertmanager has the port.
+        // If the launcher runs another Alertmanager alone, that one is the member, and this process
+        // has taken its port.
         let is_alone = |other: &Process| other.launch_mode() == Some(LaunchMode::Alone);
         return process.launch_mode().is_some() || !others.iter().any(is_alone);
     }
@@ -76,7 +81,8 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
         return others.is_empty() && !live_cluster::processes().is_empty();
     }
 
-    // A program with another name, such as Grafana, gossips over both protocols.
+    // Without any Alertmanager, the member may be another program, such as Grafana. It must have
+    // the port for both TCP and UDP.
     let own = || listeners.iter().filter(|it| it.process == Some(process));
     let has = |is_tcp| own().any(|it| it.address.port() == port && it.is_tcp == is_tcp);
     others.is_empty() && has(true) && has(false)
@@ -93,11 +99,11 @@ fn has_api_on(alertmanager: Process, port: u16) -> bool {
     api.ends_with(&format!(":{port}")) && flags.gossip_port() != Some(port)
 }
 
-/// Returns false for a listener that has all addresses of only the other family.
+/// Returns false for a wildcard listener that does not cover the address family of `own`.
 fn covers_family(listener: &Listener, own: SocketAddr) -> bool {
     match (listener.address.is_ipv4(), own.is_ipv4()) {
         (true, false) => false,
-        // The list of sockets does not show IPV6_V6ONLY.
+        // The list of sockets does not show IPV6_V6ONLY, so test it by connecting over IPv4.
         (false, true) if listener.is_tcp => {
             let ipv4 = listeners::local(listener.address);
             let connected = TcpStream::connect_timeout(&ipv4, CONNECT_TIMEOUT);
