@@ -171,7 +171,8 @@ fn attach_unit(
     )
 }
 
-/// Puts a service on the overlay. With `is_repeated`, it checks the cluster even if the member has moved already.
+/// Puts a service on the overlay. `is_repeated` means that an earlier `attach` has begun the move.
+/// The cluster is then checked even if nothing is left to change.
 fn move_unit(
     arguments: &AttachArgs,
     service: &Service,
@@ -204,7 +205,7 @@ fn move_unit(
         None => !is_applied && rolling::wait_until_movable(service, config)?,
     };
 
-    // The tunnel may have started meanwhile.
+    // Look for the daemon again: it may have started while we were waiting.
     if found.is_ok() {
         found = find_daemon()?;
     }
@@ -222,7 +223,8 @@ fn move_unit(
     let running = found.unwrap_or_default();
     warn(running.as_ref().and_then(|status| Drift::detect(status, None)).map(|it| it.warning()));
 
-    // Without the tunnel, it is expected to run alone for now. That would split a migrating cluster, though.
+    // If the tunnel is not running, accept that Alertmanager runs alone for now. With `--migrate`,
+    // do not accept that, because it would split the cluster.
     let restart = if arguments.unit.no_restart {
         Restart::No
     } else if is_moving {
@@ -237,7 +239,8 @@ fn move_unit(
         guard.begin_change();
     }
 
-    // A member with peers may be alone only for a moment. `strict` would have cut it off from them for good.
+    // A member with peer flags may be in a live cluster although it was alone just now, so check
+    // for a split after the restart. With `strict`, it cannot be: its gossip is blocked.
     let may_be_live = restart == Restart::OnOverlay
         && arguments.migrate.is_none()
         && !is_repeated
@@ -257,7 +260,8 @@ fn move_unit(
         Ok(())
     });
     let applied = applied.map_err(|error| {
-        // The old addresses of the members that have moved are closed, so a rollback may leave it alone.
+        // After a rollback, the member may be alone, because the members that have moved no longer
+        // listen on their old addresses.
         let split = is_moving.then(|| rolling::rejoin_warning(service.name())).flatten();
         Failure::failed(format_args!(
             "{error}{}",
@@ -265,7 +269,7 @@ fn move_unit(
         ))
     })?;
     if is_repeated && !is_moving {
-        // The earlier command may have been killed before its check.
+        // Check the cluster now, because the earlier `attach` may have been killed before it did.
         rolling::wait_until_unsplit(service.name(), config).map_err(Failure::failed)?;
     }
     let has_changed = matches!(applied, Applied::Restarted { .. })
@@ -273,7 +277,7 @@ fn move_unit(
     let text = describe_attached(service, applied, joined, arguments.migrate, config);
     print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
 
-    // A migration keeps the old transport for now.
+    // Do not warn about TLS with `--migrate`, which keeps the old transport for now.
     warn(arguments.migrate.is_none().then(|| attach::tls_warning(service, restart)).flatten());
     warn(running.and_then(|_| not_enabled_warning(path)));
     Ok(())
@@ -367,18 +371,20 @@ fn check_gossip_port(
     let member = service.alertmanager();
     let is_in_service =
         |it: Process| Some(it) == member || it.unit().as_deref() == Some(service.name());
-    // Another port would not help a second member of the same overlay.
+    // Do not report another Alertmanager on this overlay address. The advice to change the gossip
+    // port would not help there.
     let is_member =
         |it: Process| is_in_service(it) || it.flags().value(LISTEN) == Some(own.to_string());
 
     let netns = running.map_or(OverlayNetns::Own, |status| OverlayNetns::of(status, Some(config)));
     let holder = netns.inside(|| PortHolder::find(&listeners::all(), own, is_member));
-    // Without the namespace, the check after the restart decides.
+    // If the namespace cannot be entered, rely on the check after the restart.
     let Ok(Some(holder)) = holder else { return Ok(()) };
 
     let problem = format!("{}: {}", holder.message(), holder.fix());
     match restart {
-        // The service itself may release the port, if its flags were edited.
+        // Fail only if the holder is outside the service. If the service's flags were edited, its
+        // own restart may release the port.
         Restart::OnOverlay | Restart::IntoCluster
             if service.should_run() && !is_in_service(holder.process) =>
         {
@@ -420,7 +426,7 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
         false => (Some(Mode::Alone), "detached, with its gossip port closed"),
         true => (attach::own_flags_mode(&service), "back on its own cluster flags"),
     };
-    // It comes before the restart, so that the operator can interrupt a loop over the machines.
+    // Warn before the restart, so that the operator can still interrupt a loop over the machines.
     let strict = arguments.restore.then(|| strict_warning(name)).flatten();
     let must_rejoin = arguments.restore && strict.is_none() && has_cluster(&service);
     warn(strict);
@@ -436,7 +442,8 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
     Ok(())
 }
 
-/// Returns true if a service's member lists another one, or may be split from one that answers through the tunnel.
+/// Returns true if a service's member has a cluster to rejoin: it lists another member, or another
+/// member may be answering through the tunnel.
 fn has_cluster(service: &Service) -> bool {
     let path = config_of(service.name());
     let config = config::read(&path).and_then(|text| parser::parse_for_all(&text, &path));
@@ -476,7 +483,8 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     // The operator may just have edited the unit.
     systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
 
-    // A record would make the generator wrap whatever service was named by mistake.
+    // Refuse a service without an Alertmanager. Its name is probably a mistake, and a record would
+    // make the generator wrap it anyway.
     let service = attach::load_settled(&choice.unit).and_then(|service| {
         if service.may_run_alertmanager() || record::read(service.name()).is_some() {
             return Ok(service);
@@ -491,13 +499,15 @@ fn load(choice: &UnitChoice) -> Result<Service, Failure> {
     })
 }
 
-/// Returns what has become of a service that is to be in this state.
+/// Describes the outcome for a service. `state` is its new state, such as "attached to the
+/// overlay".
 fn describe(service: &Service, applied: &Applied, state: &str) -> String {
     let name = service.name();
     match applied {
         Applied::Unchanged => format!("{name} is already {state}"),
         Applied::Restarted { .. } => format!("restarted {name}: it is {state}"),
-        // The operator has asked for no restart, and may have to prepare the other members first.
+        // Suggest no command here: the operator has asked for no restart, and may have to prepare
+        // the other members first.
         Applied::Pending if service.should_run() => {
             format!("{name} is {state}, from its next start")
         }

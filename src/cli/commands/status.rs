@@ -81,7 +81,8 @@ pub(super) fn run(
         return Ok(());
     }
 
-    // Printed last: it takes a moment, and ends up right above the prompt.
+    // Flush before querying the cluster, which takes a moment. The matrix comes last, so that it
+    // ends up right above the prompt.
     out.flush()?;
     // An older version that is still running does not support this request.
     let matrix =
@@ -128,7 +129,8 @@ fn watch(
             continue;
         }
 
-        // Scripts read each line of standard output as a status. Standard error gets each error once.
+        // With `--json`, scripts parse each line of standard output as a status. So print errors to
+        // standard error, each only once.
         text.clear();
         if last_error != error {
             remark(format_args!("hushwire: {error}"));
@@ -170,7 +172,8 @@ fn format_status(
     json.map(|text| text + "\n").map_err(Failure::failed)
 }
 
-/// Returns the reports of all machines as JSON, with the symptom of each peer as its trouble.
+/// Returns the reports of all machines as JSON. Each peer's `trouble` field is filled from its
+/// symptom.
 fn cluster_json(state: &ClusterState) -> Value {
     let mut value = json!(state.cluster);
     for (row, machine) in state.machines.iter().enumerate() {
@@ -183,7 +186,8 @@ fn cluster_json(state: &ClusterState) -> Value {
     value
 }
 
-/// Returns the warnings that the running hushwire cannot give: it watches no file, process or kernel counter.
+/// Returns the warnings that this command must find itself, from files, processes and kernel
+/// counters that the daemon does not read.
 fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String> {
     let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
@@ -208,7 +212,8 @@ fn outside_fix(status: &Status) -> Option<String> {
 
     let fix = || container::launcher_fix(&status.interface, &netns).or_else(attach::explain);
     let or_general = || fix().unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned());
-    // While the interface has no container, a live cluster may be a neighbour's.
+    // Skip the advice about a live cluster while no container has the interface, because that
+    // cluster may belong to another team.
     let config = config.filter(|_| status.interface.attached);
     match config.and_then(|config| live_cluster::advice(&config, or_general)) {
         Some(live_cluster::Advice::Member(advice)) => Some(advice),
@@ -221,7 +226,7 @@ fn outside_fix(status: &Status) -> Option<String> {
 
 /// Returns a warning if the file has changed since it was loaded.
 fn drift_warning(status: &Status, environment: &Environment) -> Option<String> {
-    // A refused file differs too, and the status already says so.
+    // Do not warn after a refused reload, which the status already reports.
     status.configuration.as_ref().filter(|running| running.reload_successful)?;
     Drift::detect(status, environment.state_directory.as_deref()).map(|drift| drift.warning())
 }
@@ -277,7 +282,7 @@ fn render_warnings(status: &DaemonState, warnings: &[String]) -> String {
     for warning in warnings {
         let mut lines = warning.lines();
         text += &warning_row(lines.next().unwrap_or_default());
-        // An indented line is to be copied, and stays in one piece.
+        // An indented line is meant to be copied, so do not wrap it.
         text.extend(lines.map(|line| match line.strip_prefix("    ") {
             Some(verbatim) => format!("{:INDENT$}{verbatim}\n", ""),
             None => wrap::indented(INDENT, line),
@@ -406,7 +411,7 @@ fn render_traffic(peer: &PeerStatus, now: f64) -> String {
 
 /// Returns the row with the counts of dropped packets, largest first. Returns no row if none was dropped.
 fn render_drops(drops: &BTreeMap<String, u64>) -> String {
-    // That reason counts packets that were delivered.
+    // Leave out packets that were only marked for congestion, because they were delivered.
     let delivered = DropReason::CongestionMarked.label();
     let mut counted: Vec<_> =
         drops.iter().filter(|(reason, count)| **count > 0 && *reason != delivered).collect();
@@ -691,7 +696,8 @@ this machine
         assert_eq!(warnings, expected);
     }
 
-    /// No code names this cause: it has nothing but its entry in the table.
+    /// A cause must be displayed from its entry in the table of causes alone, without a `Trouble`
+    /// variant.
     #[test]
     fn cause_that_the_public_types_lack_is_shown_here_and_on_other_machines() {
         let symptom = Symptom::new(Cause::PacketLoss, Side::Observer);

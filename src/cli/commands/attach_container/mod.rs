@@ -42,10 +42,12 @@ use host::{Attached, Detached, Host};
 /// Begins an argument that names a container instead of a unit.
 pub(super) const PREFIX: &str = "docker:";
 const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
-/// The time for Docker's answers. It gives none about a container while it starts that.
+/// The timeout for Docker's responses. It is long because Docker does not answer requests about a
+/// container while it is starting that container.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// This command runs in a loop over the machines, and the guides have further steps before the first deploy.
+/// A warning that follows the printed lines. Operators run `attach` on all machines first, and the
+/// guides have further steps before the first deploy.
 const NOT_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
     after the other.";
@@ -141,7 +143,8 @@ pub(super) fn detach(
             )));
         }
 
-        // Without a selector, only a container on the host network can have been attached.
+        // No file names a container. A container on the host network may still be attached, because
+        // it needs no `netns`.
         let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
         let found = docker.selected(&wanted.which).map_err(refusal)?;
         if !found.is_some_and(|details| details.is_on_host_network()) {
@@ -172,7 +175,8 @@ pub(super) fn detach(
     Ok(out.write_all(wrap::lines(&text).as_bytes())?)
 }
 
-/// Adds the command for a container to the failure for a unit, if the name may be a container's.
+/// Extends the error for a unit with a hint to use `docker:NAME`, if the name may refer to a
+/// container.
 pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failure {
     let Failure::Failed(text) = failure else { return failure };
     let target = format!("{PREFIX}{}", name.trim_end_matches(".service"));
@@ -198,7 +202,7 @@ pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failur
     })
 }
 
-/// Returns the service for a configuration file, unless it cannot follow a container.
+/// Loads hushwire's service and its configuration. Fails if the service cannot follow a container.
 fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("only root can change hushwire's service"));
@@ -224,7 +228,7 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     Ok(Host { unit, config, public_key: keys.private.public_key() })
 }
 
-/// Returns the configuration file whose own `netns` is this one, or else the default.
+/// Returns the configuration file whose `.netns` file names `target`, or else the default file.
 fn config_with(target: &str) -> PathBuf {
     let socket = Path::new(DOCKER_SOCKET);
     let wanted = Netns::parse(target, socket).ok();
@@ -246,7 +250,8 @@ fn parse(target: &str, config: &Config) -> Result<Container, Failure> {
     }
 }
 
-/// Fails if following this container would cost a member its cluster, or is an evident mistake.
+/// Fails if following this container would cut a member off from its cluster, or is an obvious
+/// mistake.
 fn refuse_harm(
     host: &Host,
     wanted: &Container,
@@ -294,7 +299,8 @@ fn refuse_harm(
         )));
     }
 
-    // Where strict is in force already, a listed member outside the overlay is cut off or gone.
+    // Exempt a member that has moved and already runs under `strict`. Any member that it still
+    // lists outside the overlay is already cut off or gone.
     let has_strict =
         || matches!(overlay::installed_strict(&host.config.interface.name), Ok(Some(_)));
     let would_be_cut = |it: &Process| {
@@ -325,7 +331,7 @@ fn port_holder(container: &Inspected, config: &Config) -> Option<PortHolder> {
     holder.filter(|holder| !(holder.is_proxy() && is_live()))
 }
 
-/// Fails if only this command, and not the service, could ask Docker for the container.
+/// Fails if hushwire's service cannot use Docker's socket, even if this command can.
 fn refuse_unusable_socket(Host { unit, config, .. }: &Host) -> Result<(), Failure> {
     match sandbox::socket_obstacle(unit, &config.docker_socket) {
         Some(reason) => Err(refusal(format_args!(
@@ -338,7 +344,8 @@ fn refuse_unusable_socket(Host { unit, config, .. }: &Host) -> Result<(), Failur
     }
 }
 
-/// Returns a further line if a user runs a Docker of their own, which may be the one that is meant.
+/// Returns an extra line if a user runs a rootless Docker, because the container may belong to that
+/// Docker.
 fn rootless_note() -> String {
     let users = fs::read_dir("/run/user").into_iter().flatten().flatten();
     let socket = users.map(|user| user.path().join("docker.sock")).find(|socket| socket.exists());
@@ -353,7 +360,8 @@ fn refuse_stranding(config: &Config) -> Result<(), Failure> {
     let harm = if member.needs_overlay {
         "is in a cluster that gossips over the overlay, and would page on its own without it"
     } else if member.has_overlay_address && member.process.other_container().is_some() {
-        // It is alone for now, but keeps dialling its peers, which would then take the default route.
+        // The member is alone for now, but keeps dialling its peers. Without the overlay, that
+        // traffic would take the default route.
         "runs on the overlay, and would dial its peers in plaintext without it"
     } else if member.is_silent {
         "does not answer, so its cluster may still gossip over the overlay"
@@ -367,7 +375,8 @@ fn refuse_stranding(config: &Config) -> Result<(), Failure> {
     )))
 }
 
-/// Fails if the drop-in would give the directories of another instance to root.
+/// Fails if another running instance of hushwire has a dynamic user. The drop-in runs our service
+/// as root, which would take over the directories that both share.
 fn refuse_other_user(unit: &Unit) -> Result<(), Failure> {
     match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
         Some(sibling) => Err(refusal(format_args!(
@@ -382,16 +391,17 @@ fn refuse_other_user(unit: &Unit) -> Result<(), Failure> {
 /// The Alertmanager that has the overlay address.
 struct Member {
     process: Process,
-    /// True if it lists another member, and one of them is on the overlay.
+    /// True if the member is not alone, and any member of its cluster is on the overlay.
     needs_overlay: bool,
-    /// True if it was started with that address. Otherwise, it only listens on all addresses.
+    /// True if the member listens on the overlay address itself, rather than on all addresses.
     has_overlay_address: bool,
-    /// True if it accepts a connection, and does not list its members.
+    /// True if the member accepts a connection, but does not send its member list in time.
     is_silent: bool,
 }
 
 impl Member {
-    /// Finds one that was started with that address, or that answers there and is in a cluster.
+    /// Finds an Alertmanager that was started with the overlay address, or that is reachable at
+    /// that address and may be in a cluster.
     fn find(config: &Config) -> Result<Option<Self>, Failure> {
         let running = Daemon::of(config).state().map_err(refusal)?;
         Ok(Self::beside(running.as_deref(), config))
@@ -421,7 +431,8 @@ impl Member {
                 OverlayNetns::of(status, Some(config)).inside(observe).ok()?
             }
             Some(_) => None,
-            // It gets its interface back when hushwire starts.
+            // hushwire is stopped. An Alertmanager with the overlay address still counts, because
+            // it gets its interface back when hushwire starts.
             None => {
                 let is_waiting = |it: &Process| it.flags().value(LISTEN) == Some(own.to_string());
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
@@ -527,7 +538,8 @@ fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> Strin
         None if is_closed || config.is_strict() => format!(
             "{new_cluster}\nA cluster that is on the overlay already can take this member at any time."
         ),
-        // In a cluster that flaps, a member is alone now and then.
+        // Give both procedures: the member is alone now, but may belong to a live cluster that
+        // flaps.
         None => format!(
             "It lists no other member at the moment.\n\
              {new_cluster}\n\
