@@ -45,22 +45,25 @@ pub(super) struct LocalAlertmanager<'a> {
     config: &'a Config,
     /// The overlay addresses of this machine.
     overlay: Vec<IpAddr>,
-    /// The address on which it must listen.
+    /// The address on which Alertmanager must listen for gossip.
     own: SocketAddr,
-    /// The sockets with a gossip port that other machines can reach, in each namespace of hushwire.
+    /// The sockets on a gossip port that other machines can reach, in both hushwire's and the
+    /// interface's namespace.
     gossip: Vec<Listener>,
-    /// The listeners in the namespace of the interface whose address is on no interface.
+    /// The listeners on the gossip port, in the interface's namespace, that are bound to an address
+    /// which no interface has any more.
     outdated: Vec<SocketAddr>,
     observed: Observed,
     /// Its cluster label, as far as it is known.
     label: String,
-    /// The members that it lists, or how its gossip port has failed.
+    /// The members that Alertmanager lists, or the error from querying its gossip port.
     listed: Result<Alive, Error>,
-    /// The failure if the launcher runs it alone, or in a migration.
+    /// The failure to report if the launcher runs Alertmanager without a cluster, or in a migration
+    /// step.
     launch: Option<Check>,
     /// Another program that has its gossip port.
     holder: Option<PortHolder>,
-    /// How it gets the launcher, if it runs in a container.
+    /// Advice on adding the launcher, if Alertmanager runs in a container.
     container_fix: Option<String>,
 }
 
@@ -77,12 +80,12 @@ struct Inside {
 }
 
 impl Inside {
-    /// Observes the member that must listen on `own`. It must run in the namespace of the interface.
+    /// Observes the member that must listen on `own`. Call this in the interface's namespace.
     fn observe(interface: &str, overlay: &[IpAddr], own: SocketAddr) -> Self {
         let mut observed = Observed::at(overlay, own.port());
         let is_in_overlay = |listener: &Listener| overlay.contains(&listener.address.ip());
         if observed.api.is_err() && observed.listeners.iter().any(is_in_overlay) {
-            // Alertmanager opens its API last.
+            // Alertmanager may still be starting: it opens its API after its gossip port.
             thread::sleep(START_TIMEOUT);
             observed = Observed::at(overlay, own.port());
         }
@@ -103,7 +106,8 @@ impl Inside {
             .filter(|address| address.port() == own.port() && strict::is_outdated(*address))
             .collect();
 
-        // From another container, its command line is not visible, but its gossip is.
+        // If Alertmanager is in another container, we cannot see its flags. Use the label that the
+        // daemon has seen in its gossip.
         let label = observed.label().or_else(|| fetch_label(interface)).unwrap_or_default();
         let listed = observed.members(&label);
 
@@ -136,7 +140,8 @@ impl<'a> LocalAlertmanager<'a> {
             };
 
         if matches!(netns, OverlayNetns::Other(_)) {
-            // In this namespace, the overlay address is not that of the interface.
+            // Add the listeners of our own namespace. Ignore any on an overlay address, because the
+            // interface is not in this namespace.
             let mut outside = listeners::all();
             outside.retain(|listener| !overlay.contains(&listener.address.ip()));
             if gossip.iter().any(|listener| listener.address == own) {
@@ -164,7 +169,8 @@ impl<'a> LocalAlertmanager<'a> {
         }))
     }
 
-    /// Returns what it shows of its cluster. It lists nobody if it does not respond, which [`Self::check`] reports.
+    /// Returns Alertmanager's view of its cluster. The member list is empty if Alertmanager does
+    /// not respond, which [`Self::check`] reports.
     pub(super) fn view(&self) -> LocalView {
         LocalView {
             listed: self.listed.as_ref().cloned().unwrap_or_default(),
@@ -173,7 +179,8 @@ impl<'a> LocalAlertmanager<'a> {
         }
     }
 
-    /// Returns true if it has no gossip port at all: it does not run, or runs alone.
+    /// Returns true if Alertmanager has no gossip port at all: it does not run, or runs without a
+    /// cluster.
     pub(super) fn is_missing(&self) -> bool {
         match &self.launch {
             _ if self.is_listening() || self.holder.is_some() => false,
@@ -184,7 +191,8 @@ impl<'a> LocalAlertmanager<'a> {
 
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
     ///
-    /// If this member is among the `strays`, it moves from there into the failure that has its cause and fix.
+    /// If the local member is among the `strays`, the members outside the overlay, it is removed
+    /// from that list and mentioned in the failure that explains it.
     pub(super) fn check(
         &self,
         facts: &Facts,
@@ -253,9 +261,11 @@ impl<'a> LocalAlertmanager<'a> {
         failure
     }
 
-    /// Moves the members of a live cluster from `strays` into one failure: each has the same cause and next step.
+    /// Removes the live members from `strays`, and mentions them all in one failure, because they
+    /// share its cause and next step.
     fn absorb_live_strays(&self, mut failure: Check, strays: &mut Vec<Stray>) -> Check {
-        // The flags of a member that listens on one address are not known here.
+        // Also ask the strays whether they use TLS. If the local member listens on a single address
+        // outside the overlay, we have not found its process, and do not know its flags.
         let may_be_encrypted = self.observed.flags.as_ref().is_some_and(Flags::has_tls)
             || strays.iter().any(Stray::may_be_encrypted);
         let live = strays.extract_if(.., |stray| stray.may_be_live());
@@ -268,7 +278,7 @@ impl<'a> LocalAlertmanager<'a> {
         failure
     }
 
-    /// Moves this member from `strays` into a failure, if it is among them.
+    /// If the local member is among the `strays`, removes it and mentions it in `failure` instead.
     fn absorb_own_stray(
         &self,
         failure: &mut Check,
@@ -283,7 +293,8 @@ impl<'a> LocalAlertmanager<'a> {
         }
     }
 
-    /// Returns true if it lists only itself, although the file has other members.
+    /// Returns true if Alertmanager lists only itself, although the configuration has other
+    /// members.
     fn runs_alone(&self) -> bool {
         self.config.member_count() > 1 && self.listed.as_ref().is_ok_and(|listed| listed.len() == 1)
     }
@@ -317,12 +328,13 @@ impl<'a> LocalAlertmanager<'a> {
             Some(address) if !self.overlay.contains(&address.ip()) => {
                 checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
             }
-            // A stray member would count as missing, too.
+            // Skip the check of the members, which would report a stray member again as missing.
             _ if !strays.is_empty() => {}
             _ => checks.extend(self.check_members(facts, netns, healthy)),
         }
 
-        // `strict` would cut off a member that has not moved. Only the list of a member in the cluster rules that out.
+        // Do not propose `strict` while it could cut off a member that has not moved. We can rule
+        // that out only if the local member is in the cluster, and we have its member list.
         let is_too_early =
             strays.iter().any(Stray::may_be_live) || self.runs_alone() || self.listed.is_err();
         if let Some(strict) = stray::check_strict(facts, self.config, netns, self.own)
@@ -348,7 +360,7 @@ impl<'a> LocalAlertmanager<'a> {
             }
         };
 
-        // The inspection has just entered this namespace.
+        // Ignore a failure to enter the namespace: `inspect` has just entered it successfully.
         let mut checks =
             netns.inside(|| paging::check(&self.observed, api, self.size())).unwrap_or_default();
         checks.push(Check::passed(format!("version {}", api.version)));
@@ -375,7 +387,8 @@ impl<'a> LocalAlertmanager<'a> {
 
         let peers = &self.config.peers;
         if let Some(peer) = peers.iter().find(|peer| self.config.address_of(peer) == Some(ip)) {
-            // Without this, two machines with swapped keys would look like an open port.
+            // The listener has a peer's overlay address, as happens if two machines have swapped
+            // keys. Report that instead of an open port.
             let context = Context {
                 machine: THIS_MACHINE,
                 peer: peer.name.as_deref().unwrap_or("a peer"),
@@ -429,7 +442,7 @@ impl<'a> LocalAlertmanager<'a> {
         netns: &OverlayNetns,
         healthy: &[PeerResult<'_>],
     ) -> Vec<Check> {
-        // The list is missing only without the API, and `check_api` says so.
+        // The member list can be missing only if the API is unavailable, which `check_api` reports.
         let Ok(listed) = &self.listed else { return Vec::new() };
         let peer_flags = self.observed.flags.as_ref().map(Flags::peers);
         let local = LocalMember {
@@ -442,7 +455,8 @@ impl<'a> LocalAlertmanager<'a> {
 
         let mut checks = local.check_stale(self.config);
         let expected = self.config.peers.iter().filter(|peer| self.config.gossips_with(peer));
-        // An unknown address may be that of a peer whose failure is reported already.
+        // Look for unknown members only if all peers are healthy. Otherwise an unknown address may
+        // belong to a peer whose failure is already reported.
         if healthy.len() >= expected.count() {
             checks.extend(local.check_unknown(self.config));
         }
@@ -471,7 +485,7 @@ impl<'a> LocalAlertmanager<'a> {
         checks
     }
 
-    /// Compares the members in the file with those that it lists.
+    /// Returns the cluster's size, and how many configured members Alertmanager does not list.
     fn size(&self) -> paging::Size {
         let listed: BTreeSet<_> =
             self.listed.iter().flatten().map(|(address, _)| address.ip()).collect();
@@ -498,7 +512,8 @@ impl<'a> LocalAlertmanager<'a> {
 
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
 pub(super) fn check_launch() -> Option<Check> {
-    // The cause of a refusal may be that its container is not on the overlay's network.
+    // Search the containers too, unless the member is known to be in this namespace. The launcher
+    // may have refused a step precisely because its container is not on the overlay's network.
     let mut ours = live_cluster::processes();
     if record::is_any_attached() || ours.iter().any(Process::is_in_this_namespace) {
         ours.retain(Process::is_in_this_namespace);
@@ -508,7 +523,8 @@ pub(super) fn check_launch() -> Option<Check> {
     }
 
     for process in discover::alertmanagers().filter(Process::is_in_this_namespace) {
-        // Behind a wrapper, only the sockets tell what has become of the flags.
+        // A wrapper may have dropped the launcher's flags, so the launch mode proves nothing. The
+        // check of the sockets decides instead.
         if process.wrapper_advice().is_some() {
             continue;
         }
@@ -538,7 +554,8 @@ fn running_alone(process: Process) -> Check {
     failure
 }
 
-/// Returns a note if a container starts through the host's copy of another binary than this one.
+/// Returns a note if the member's container uses a copy of the launcher that differs from this
+/// binary.
 fn check_launcher_copy(member: Process) -> Option<Check> {
     let uses_copy = member.other_container().is_some()
         && member.launch_mode().is_some()
@@ -566,7 +583,8 @@ fn remove_unrelated_programs(listeners: &mut Vec<Listener>, port: u16) {
 
 /// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside it.
 fn retain_reachable_gossip(listeners: &mut Vec<Listener>, config: &Config, own_ips: &[IpAddr]) {
-    // Another hushwire, for another cluster, protects its addresses as well.
+    // An address of another hushwire's overlay does not count as open, because that hushwire
+    // protects it.
     let protected = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
 
     listeners.retain(|listener| {
@@ -578,7 +596,8 @@ fn retain_reachable_gossip(listeners: &mut Vec<Listener>, config: &Config, own_i
 
 /// Removes the sockets of other clusters that use the port of `own` at another address. `process` listens on `own`.
 ///
-/// A socket is removed if another Alertmanager owns it, or if it lists different members. The rest may forward to ours.
+/// A socket is removed if another Alertmanager owns it, or if it lists different members. The
+/// remaining sockets may be proxies that forward to our member.
 fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, process: Option<Process>) {
     let is_other_alertmanager =
         |other: Process| process.is_some_and(|process| process != other) && other.may_gossip();
@@ -594,7 +613,7 @@ fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, process: Opti
         if listener.process.is_some_and(is_other_alertmanager) {
             others.push(address);
         } else if has_udp(address) {
-            // A gossip port has both protocols, so no other program gets a request.
+            // Query only a port with both TCP and UDP, so that unrelated programs get no request.
             unknown.push(address);
         }
     }
@@ -603,7 +622,7 @@ fn remove_other_clusters(all: &mut Vec<Listener>, own: SocketAddr, process: Opti
     all.retain(|listener| !others.contains(&listener.address));
 }
 
-/// Returns those of the gossip ports whose member list cannot be that of `own`.
+/// Returns the `addresses` whose member list shows a different cluster than the member at `own`.
 fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
     if addresses.is_empty() {
         return Vec::new();
@@ -611,7 +630,8 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
 
     let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
-    // A port that forwards to ours fails as ours does, or has its members.
+    // Treat our own list as empty if the query has failed. A proxy for our member is still not
+    // taken for another cluster: it fails in the same way, or lists our member.
     let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
 
     let mut others = Vec::new();

@@ -13,20 +13,22 @@ use crate::cause::{Cause, Rank};
 use crate::config::{self, Peer, parser};
 use crate::overlay;
 
-/// Returns the fix for a failure. If that is nothing but missing datagrams, the likely cause precedes the general fix.
+/// Returns the fix for a failure. If the failure only says that datagrams are missing, a likely
+/// cause is put before the `general` fix.
 pub(super) fn fix(facts: &Facts, cause: Cause, subject: &Subject, general: String) -> String {
     let general = with_missing_key(facts, cause, subject, general);
     if is_unexplained(cause)
         && let Some(likely) = find(facts, subject)
     {
-        // With a direction, both machines are known to run.
+        // If we know which direction fails, both machines are known to be running.
         let condition = if cause.rank() == Rank::Direction { "" } else { "if both run, " };
         return format!("{condition}{likely}. Otherwise, {general}");
     }
     general
 }
 
-/// Adds that a silent peer may lack this machine's key, to which WireGuard sends no response.
+/// Extends the fix for a silent peer with a hint that the peer may lack this machine's key.
+/// WireGuard does not respond to an unknown key.
 fn with_missing_key(facts: &Facts, cause: Cause, subject: &Subject, general: String) -> String {
     let (Some(config), Ok(status)) = (&facts.config, &facts.status) else { return general };
     let file = match (cause, subject) {
@@ -48,7 +50,8 @@ fn with_missing_key(facts: &Facts, cause: Cause, subject: &Subject, general: Str
 fn find(facts: &Facts, subject: &Subject) -> Option<String> {
     let config = facts.config.as_ref()?;
 
-    // The configuration of a machine lacks its own endpoints. Another check reports the errors of the file.
+    // Parse the file for all machines, because this machine's configuration lacks its own
+    // endpoints. Another check reports errors in the file.
     let all =
         config::read(&config.path).and_then(|text| parser::parse_for_all(&text, &config.path));
     let machines = all.map(|all| all.peers).unwrap_or_default();
@@ -70,14 +73,16 @@ fn find(facts: &Facts, subject: &Subject) -> Option<String> {
 }
 
 fn is_unexplained(cause: Cause) -> bool {
-    // A router that does not forward a datagram responds itself.
+    // "Port unreachable" explains nothing either: it may come from a router that does not forward
+    // the datagram.
     matches!(cause, Cause::NeverConnected | Cause::PortUnreachable)
         || cause.is_silence() && cause != Cause::TcpSilent
 }
 
 /// Blames a strict reverse path filter on a second uplink, if the peer is behind NAT.
 ///
-/// The peer's address is unknown, so the default route applies. No counter shows it if the filter drops ARP requests.
+/// Such a peer's address is unknown, so we assume that the default route leads back to it. We
+/// cannot rely on the kernel's drop counter, which does not count dropped ARP requests.
 fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     if peer.udp_endpoints().next().is_some() {
         return None;
@@ -87,7 +92,8 @@ fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     let endpoints: BTreeSet<_> = addresses(own).into_iter().flatten().collect();
     let mut local = overlay::addresses_of_others(overlay::is_hushwires);
     local.retain(|(address, _)| address.is_ipv4() && endpoints.contains(address));
-    // Behind a router, no interface has the address of an endpoint.
+    // If this machine is behind a NAT router, no interface has an endpoint's address. Then consider
+    // every interface with a default route.
     let uplinks = if local.is_empty() {
         defaults.clone()
     } else {
@@ -119,7 +125,7 @@ fn is_strict(interface: &str) -> bool {
     mode(interface).max(mode("all")).is_some_and(|mode| mode.trim() == "1")
 }
 
-/// Blames the router, if each UDP endpoint of two machines has an address that both share.
+/// Suspects a router without hairpin NAT, if all UDP endpoints of two machines share one address.
 fn shared_router(one: &Peer, other: &Peer) -> Option<String> {
     let (ours, theirs) = (addresses(one), addresses(other));
     if theirs.is_empty() {

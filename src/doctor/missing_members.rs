@@ -1,7 +1,9 @@
-//! Compares Alertmanager's members with the file, and finds out why that of a reachable peer is missing.
+//! Compares Alertmanager's member list with the configuration, and finds out why a reachable peer's
+//! member is missing.
 //!
-//! Members stay apart if their labels differ, if only one uses TLS, or if they have the same name. The flags of a remote
-//! member are not visible, but each of these shows in how its port responds.
+//! Two members do not join if their labels differ, if only one uses TLS, or if they have the same
+//! name. We cannot see a remote member's flags, but each of these causes shows in how its gossip
+//! port responds.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -24,14 +26,15 @@ pub(super) struct LocalMember<'a> {
     pub(super) peer_flags: Option<&'a [String]>,
     /// The members that it lists.
     pub(super) listed: &'a Alive,
-    /// How it gets the launcher, if it runs in a container.
+    /// Advice on adding the launcher, if Alertmanager runs in a container.
     pub(super) container_fix: Option<&'a str>,
 }
 
 /// How a gossip port responds to a state request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Response {
-    /// It sends its state, which has its own name if it advertises this address.
+    /// The member sends its state. The value is its name, which is known if it advertises the
+    /// queried address.
     State(Option<String>),
     Tls,
     /// It closes the connection, as memberlist does on a wrong label.
@@ -40,7 +43,7 @@ enum Response {
 }
 
 impl LocalMember<'_> {
-    /// Returns the failures for listed members that no process stands behind.
+    /// Returns a failure for each restarted member whose previous instance is still listed.
     pub(super) fn check_stale(&self, config: &Config) -> Vec<Check> {
         let stale = observed::stale(self.listed).into_iter();
         let machines = stale.filter_map(|address| machine_at(config, address.ip()));
@@ -54,7 +57,8 @@ impl LocalMember<'_> {
         unknown.map(|it| Check::failed_here(Cause::UnknownMember, &it.to_string())).collect()
     }
 
-    /// Returns the failure for a member that is missing here. It must run in the namespace of the interface.
+    /// Returns the failure for a member that the local member does not list. Call this in the
+    /// interface's namespace.
     pub(super) fn explain_missing(&self, missing: &Member) -> Check {
         let Member { name: peer, address } = missing;
         let failure = |cause, detail: &str| {
@@ -83,7 +87,8 @@ impl LocalMember<'_> {
                 };
                 failure(Cause::DifferentLabel, &detail)
             }
-            // The local label is not visible, and is not the one that the peer accepts.
+            // The peer accepts the label that we tried, and the local member rejects it. So the
+            // local member has a different label, which we cannot see.
             (Response::Closed, Response::State(_)) => failure(Cause::DifferentLabel, ""),
             (_, Response::State(name)) => {
                 if let Some(holder) = name.and_then(|name| self.holder_of(&name)) {
@@ -120,7 +125,8 @@ impl LocalMember<'_> {
         Some(format!("{place}: {name:?}"))
     }
 
-    /// Returns true if no `--cluster.peer` can lead to this address. A host name might.
+    /// Returns true if no `--cluster.peer` can refer to this address. A flag with a host name
+    /// counts as a possible match.
     fn lacks_peer_flag(&self, address: SocketAddr) -> bool {
         let is_other = |flag: &String| flag.parse().is_ok_and(|it: SocketAddr| it != address);
         self.peer_flags.is_some_and(|flags| flags.iter().all(is_other))
