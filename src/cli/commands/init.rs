@@ -257,7 +257,11 @@ fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<Strin
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
     // `hushwire check`, a later step, reports arguments that conflict with each other.
     let printed = parser::parse_for_all(text, path).ok()?;
-    live_cluster::warning(&Config { strict, ..printed })
+    let warning = live_cluster::warning(&Config { strict, ..printed })?;
+    Some(format!(
+        "{warning}. But keep strict if a new container with `hushwire run` or a sidecar will replace \
+         that Alertmanager"
+    ))
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.
