@@ -65,6 +65,11 @@ impl ConfigSource {
         }
         // Without a usable copy, the caller reports the error of the file.
         let loaded = LoadedConfig::parse(self.last_known_good.read()?, &self.path).ok()?;
+        let current = config::read(&self.path).unwrap_or_default();
+        // An identical copy names the same key files, so the worker would refuse it too.
+        if matches!(error, Error::Refused(_)) && loaded.text() == current {
+            return None;
+        }
         error!("{error}");
 
         let fault = if error.lacks_capability() { "needs more capabilities" } else { "has errors" };
@@ -76,7 +81,6 @@ impl ConfigSource {
 
         // Revoke the copy's public keys that the invalid file no longer contains, because the
         // operator may have removed a machine. If the file cannot be read, no key is revoked.
-        let current = config::read(&self.path).unwrap_or_default();
         let revoked = loaded.for_all().keys_missing_in(&current);
         match revoked.len() {
             0 => {}
