@@ -19,7 +19,9 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, wait};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
+};
 
 use crate::alertmanager::launch::log::warn;
 use crate::alertmanager::launch::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
@@ -38,6 +40,9 @@ const FLUSH_TIME: Duration = Duration::from_millis(100);
 const LEAVE_TIME: Duration = Duration::from_secs(1);
 /// How long the tunnel may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an Alertmanager may outlive its wrapper at a stop, and how often to check for its exit.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(20);
+const GROUP_INTERVAL: Duration = Duration::from_millis(50);
 /// The wait for a signal if no timer is running.
 const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 
@@ -54,8 +59,10 @@ pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Re
     spawn::supervise(Blocked::new(RARE_SIGNALS)?.unblock_in(&mut launcher));
 
     let member = Pid::from_child(&launcher.spawn()?);
-    let mut supervisor = Supervisor { signals, member, tunnel: Tunnel::new(up, lock) };
+    let mut supervisor =
+        Supervisor { signals, member, tunnel: Tunnel::new(up, lock), is_stopping: false };
     let status = supervisor.wait_for_member();
+    supervisor.stop_rest_of_group();
     supervisor.stop_tunnel(if status.success() { FLUSH_TIME } else { LEAVE_TIME });
     signals::exit_like(status)
 }
@@ -65,6 +72,8 @@ struct Supervisor {
     /// The launcher's process, which becomes Alertmanager by exec.
     member: Pid,
     tunnel: Tunnel,
+    /// True once a signal has told Alertmanager to stop.
+    is_stopping: bool,
 }
 
 impl Supervisor {
@@ -78,22 +87,44 @@ impl Supervisor {
                 Some(signal) => self.forward(signal),
             }
 
-            while let Some((pid, status)) = reap() {
-                if pid == self.member {
-                    // Stop the rest of the process group. If a shell started Alertmanager without
-                    // `exec`, only the shell has exited, and Alertmanager still holds its ports.
-                    // Normally the group is empty, and this call fails harmlessly.
-                    let _ = kill_process_group(self.member, Signal::TERM);
-                    return status;
-                }
-                if Some(pid) == self.tunnel.pid() {
-                    self.tunnel.retry_after(&format!("the tunnel has exited ({status})"));
-                }
+            if let Some(status) = self.reap_children() {
+                return status;
             }
         }
     }
 
-    fn forward(&self, signal: Signal) {
+    /// Reaps the children that have exited. Returns Alertmanager's status if it is among them.
+    fn reap_children(&mut self) -> Option<ExitStatus> {
+        let mut of_member = None;
+        while let Some((pid, status)) = reap() {
+            if pid == self.member {
+                of_member = Some(status);
+            } else if Some(pid) == self.tunnel.pid() {
+                self.tunnel.retry_after(&format!("the tunnel has exited ({status})"));
+            }
+        }
+        of_member
+    }
+
+    /// Stops the processes that the command has left behind.
+    ///
+    /// A wrapper script without `exec` dies of SIGTERM, while its Alertmanager keeps running. That
+    /// Alertmanager needs time to save its state, and the container ends with this process.
+    fn stop_rest_of_group(&mut self) {
+        // This call fails if the group is empty, as it usually is.
+        let _ = kill_process_group(self.member, Signal::TERM);
+        let deadline = Instant::now() + SAVE_TIMEOUT;
+        while self.is_stopping
+            && test_kill_process_group(self.member).is_ok()
+            && Instant::now() < deadline
+        {
+            self.signals.wait(GROUP_INTERVAL);
+            self.reap_children();
+        }
+    }
+
+    fn forward(&mut self, signal: Signal) {
+        self.is_stopping |= STOP_SIGNALS.contains(&signal);
         if let Err(error) = kill_process(self.member, signal) {
             warn(&format!("cannot pass signal {} to Alertmanager: {error}", signal.as_raw()));
         }
