@@ -142,6 +142,11 @@ impl Flags {
         address.rsplit_once(':')?.1.parse().ok()
     }
 
+    /// Returns the port of the API, if a flag sets it.
+    pub(crate) fn api_port(&self) -> Option<u16> {
+        self.value(WEB_LISTEN)?.rsplit_once(':')?.1.parse().ok()
+    }
+
     /// Returns true if the gossip uses TLS.
     pub(crate) fn has_tls(&self) -> bool {
         self.value(TLS_CONFIG).is_some_and(|path| !path.is_empty())

@@ -12,10 +12,15 @@ use tracing::Level;
 use super::commands::up::DaemonArgs;
 use super::commands::{self, Command, Failure};
 use super::{Cli, environment, logging};
-use crate::sys::{journal, log};
+use crate::sys::{journal, log, platform};
 
 /// Runs hushwire with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
+    if platform::is_under_run() {
+        // The supervisor runs /proc/self/exe, so `ps` would show `exe`. A failure is harmless.
+        let _ = rustix::thread::set_name(c"hushwire");
+    }
+
     let environment = environment::read();
     let device = &environment.device;
     let is_in_journal = journal::is_standard_error();

@@ -23,7 +23,7 @@ use super::section::Section;
 use super::site::{Site, own_ordinal};
 use super::syntax::document;
 use super::{Environment, text};
-use crate::sys::file;
+use crate::sys::{file, platform};
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
 
 /// The maximum size of a key file, in bytes. A key and its newline take 45.
@@ -277,6 +277,11 @@ fn unreadable(path: &Path, error: &io::Error) -> ValueError {
     match error.kind() {
         io::ErrorKind::NotFound => {
             ValueError::new(format!("{} does not exist", path.display())).hint(NEW_KEY)
+        }
+        // The worker has dropped root's capability to read the files of other users.
+        io::ErrorKind::PermissionDenied if platform::is_under_run() => {
+            ValueError::new(format!("{} cannot be read: {error}", path.display()))
+                .hint("the key must belong to root, and `hushwire run` must start as root")
         }
         _ => ValueError::new(format!("{} cannot be read: {error}", path.display())),
     }

@@ -3,6 +3,8 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use rustix::thread::CapabilitySet;
+
 use super::finding::{Check, Subject};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::supervised::Supervisor;
@@ -20,7 +22,7 @@ pub(super) fn adapt(
     config: &Path,
     has_tunnel: bool,
 ) -> Vec<Check> {
-    if !has_tunnel && !supervisor.is_root() {
+    if !has_tunnel && !supervisor.is_root() && supervisor.lacks(CapabilitySet::NET_ADMIN) {
         // The other failures, such as an unreadable key, follow from this one.
         let message = "the tunnel cannot start, because `hushwire run` is not root".to_owned();
         checks = vec![Check::diagnosed(Cause::NoNetAdmin, message, NOT_ROOT_FIX.to_owned())];
@@ -42,6 +44,14 @@ pub(super) fn adapt(
     }
     if let Some(member) = supervisor.member() {
         checks.extend(readable_keys(member, config));
+        if supervisor.is_root() && member.uid() != Some(0) && supervisor.lacks(CapabilitySet::KILL)
+        {
+            let problem =
+                "no signal reaches it without CAP_KILL, so a stop cannot save its silences";
+            let warning = Check::warning(Cause::ContainerSetup, problem);
+            let fix = "add KILL to the container's capabilities, and deploy it again";
+            checks.push(warning.with_fix(fix).about(Subject::Alertmanager));
+        }
     }
     checks
 }

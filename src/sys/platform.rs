@@ -8,7 +8,7 @@ use std::path::Path;
 pub(crate) const RUN_VARIABLE: &str = "HUSHWIRE_RUN";
 /// The fix for a `hushwire run` that an ordinary user has started.
 pub(crate) const NOT_ROOT_FIX: &str =
-    "start it as root, in Compose with `user: root`, and name Alertmanager's user with --user";
+    "start it as root, in Compose with `user: \"0\"`, and name Alertmanager's user with --user";
 /// The files by which Docker and podman mark a container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 

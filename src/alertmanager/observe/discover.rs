@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use rustix::thread::CapabilitySet;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::alertmanager::command;
@@ -135,6 +136,13 @@ impl Process {
     /// Returns its real uid and gid, and its supplementary groups.
     pub(crate) fn credentials(&self) -> Option<Ids> {
         Some(Ids::new(*self.ids("Uid:").first()?, *self.ids("Gid:").first()?, &self.ids("Groups:")))
+    }
+
+    /// Returns its effective capabilities.
+    pub(crate) fn capabilities(&self) -> Option<CapabilitySet> {
+        let status = fs::read_to_string(self.path("status")).ok()?;
+        let bits = status.lines().find_map(|line| line.strip_prefix("CapEff:"))?;
+        u64::from_str_radix(bits.trim(), 16).ok().map(CapabilitySet::from_bits_retain)
     }
 
     /// Returns true unless it has exited.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::api::{self, Api};
 use super::discover::Process;
 use super::listeners::{self, Listener};
+use super::supervised::Supervisor;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::{self, Alive, Error};
 use crate::config::model::Config;
@@ -59,12 +60,18 @@ impl Observed {
     }
 
     fn new(listeners: Vec<Listener>, process: Option<Process>, gossip: Option<SocketAddr>) -> Self {
+        let flags = match process {
+            Some(process) => Some(process.flags()),
+            None => gossip.and_then(Supervisor::flags_of_member_at),
+        };
+        let api_port = flags.as_ref().and_then(Flags::api_port).unwrap_or(DEFAULT_API_PORT);
+
         let may_be_api = |listener: &&Listener| {
             let is_its = match process {
                 Some(_) => listener.process == process,
                 // While the member is stopped, a neighbour's container may have that port, or publish it.
                 None => {
-                    listener.address.port() == DEFAULT_API_PORT
+                    listener.address.port() == api_port
                         && listener
                             .process
                             .is_none_or(|owner| owner.may_gossip() && !owner.may_be_neighbour())
@@ -74,7 +81,7 @@ impl Observed {
         };
 
         let api = api::find(listeners.iter().filter(may_be_api).map(|it| it.address));
-        Self { listeners, process, flags: process.map(|it| it.flags()), gossip, api }
+        Self { listeners, process, flags, gossip, api }
     }
 
     /// Returns true if its API requires a password or TLS.

@@ -4,12 +4,15 @@
 //! the command line and the status.
 
 use std::ffi::OsStr;
+use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustix::thread::CapabilitySet;
+
 use super::discover::{self, Process};
-use crate::alertmanager::flags::LISTEN;
+use crate::alertmanager::flags::{Flags, LISTEN};
 use crate::config::DEFAULT_PATH;
 
 /// The process of a `hushwire run`.
@@ -33,8 +36,25 @@ impl Supervisor {
         Self::all().any(Self::is_here)
     }
 
+    /// Returns the flags of the supervised Alertmanager that listens on this gossip address.
+    pub(crate) fn flags_of_member_at(gossip: SocketAddr) -> Option<Flags> {
+        // A wrapper may add flags, and this process may be unable to read an `@file`.
+        let shows_all_flags = |member: &Process| {
+            member.is_alertmanager()
+                && !member.command().iter().any(|word| word.as_bytes().starts_with(b"@"))
+        };
+        let members = Self::all().filter(|it| it.is_here()).filter_map(Self::member);
+        let mut flags = members.filter(shows_all_flags).map(|member| member.flags());
+        flags.find(|flags| flags.value(LISTEN) == Some(gossip.to_string()))
+    }
+
     pub(crate) fn is_root(self) -> bool {
         self.0.uid() == Some(0)
+    }
+
+    /// Returns true if the supervisor is known to lack a capability.
+    pub(crate) fn lacks(self, capability: CapabilitySet) -> bool {
+        self.0.capabilities().is_some_and(|held| !held.contains(capability))
     }
 
     /// Returns the Alertmanager that the launcher has started, or its wrapper.

@@ -3,7 +3,7 @@
 //! They may run beside the live member, with its key and its volumes. So they write no file, bind no
 //! port and send no packet.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::Path;
 
 use clap::Args;
@@ -31,7 +31,8 @@ pub(crate) struct TrialArgs {
 
 pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<(), Failure> {
     // Like the tunnel, these checks must not bypass file permissions.
-    sandbox::drop_rights(CapabilitySet::NET_ADMIN).map_err(Failure::failed)?;
+    sandbox::drop_rights(CapabilitySet::NET_ADMIN | CapabilitySet::NET_BIND_SERVICE)
+        .map_err(Failure::failed)?;
     let (config, _) = loader::load(arguments.file.path(), &environment.config)?;
     for warning in &config.warnings {
         remark(warning);
@@ -44,6 +45,7 @@ pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<()
         overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
         unwritable(Path::new(SOCKET_DIRECTORY), "a tmpfs at /var/run"),
         state.path().parent().and_then(|it| unwritable(it, "a writable volume there")),
+        privileged_port(&config),
         other_namespace(&config),
         omitted_by_strict(&config, arguments.uid),
     ];
@@ -57,6 +59,18 @@ fn unwritable(directory: &Path, mount: &str) -> Option<String> {
     let existing = directory.ancestors().find(|path| path.exists())?;
     let error = access(existing, Access::WRITE_OK).err()?;
     Some(format!("cannot write to {}: {error}; in a container, mount {mount}", directory.display()))
+}
+
+/// Returns a problem if the tunnel lacks the capability to bind one of its ports.
+fn privileged_port(config: &Config) -> Option<String> {
+    if sandbox::capabilities().iter().any(|name| name == "CAP_NET_BIND_SERVICE") {
+        return None;
+    }
+    let setting = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").ok()?;
+    let privileged = 1..setting.trim().parse::<u16>().ok()?;
+    let mut ports = config.interface.tcp_ports.iter().chain([&config.interface.listen_port]);
+    let port = ports.find(|port| privileged.contains(*port))?;
+    Some(format!("port {port} needs the capability NET_BIND_SERVICE"))
 }
 
 /// Returns a problem if the interface would not be in Alertmanager's network namespace.

@@ -36,6 +36,9 @@ pub enum BindError {
 fn with_fix(path: &Path, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::PermissionDenied => format!("{error}; {}", fix_for_denial(path)),
+        io::ErrorKind::ReadOnlyFilesystem => {
+            format!("{error}; in a container, add `--tmpfs /var/run`")
+        }
         _ => error.to_string(),
     }
 }

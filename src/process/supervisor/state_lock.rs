@@ -34,7 +34,8 @@ impl StateLock {
         let opened = create_readable_directory(directory).and_then(|()| options.open(path));
         if let Err(error) = &opened {
             warn(&format!(
-                "cannot write to {}: {error}; in a container, mount a writable volume there",
+                "cannot write to {}: {error}; it must belong to root. In a container, mount a writable \
+                 volume there",
                 directory.display()
             ));
         }

@@ -24,6 +24,7 @@ const OWN_STORAGE: &str = r#"for word; do
     case $word in --storage.path=*) install -d -o nobody "${word#*=}" ;; esac
 done
 exec "$@""#;
+const AS_PROCESS_1: &[&str] = &["unshare", "--pid", "--kill-child", "--mount-proc"];
 const WITHOUT_NET_ADMIN: &[&str] = &["setpriv", "--bounding-set=-net_admin"];
 const WITHOUT_DEVICE: &[&str] =
     &["unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev/net && exec \"$@\"", "sh"];
@@ -171,7 +172,7 @@ fn member_joins_and_the_commands_work_beside_it() {
     let mut member = host.start();
     assert_ends(host.hushwire("wait", &["--joined", "--timeout=90"]), 0, "joined: machine2");
     let said = host.doctor_says("its cluster has every healthy peer: machine2");
-    assert!(!said.contains("can read the key"), "{said}");
+    assert!(!said.contains("can read the key") && !said.contains("not visible"), "{said}");
     assert_ends(host.hushwire("status", &[]), 0, "machine2");
     assert_ends(host.hushwire("reload", &[]), 0, "hush0 reloaded");
 
@@ -207,6 +208,7 @@ fn command_has_its_user_and_no_privilege_or_descriptor_of_ours() {
 fn nothing_starts_unless_the_user_can_be_changed() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
+    host.machine.run("chmod", &["1777", "/run"]);
     let touch = |host: &Host<'_>, options: &[&str]| {
         host.hushwire("run", &[options, &["--", "touch", "/run/started"]].concat())
     };
@@ -293,7 +295,7 @@ fn killed_tunnel_is_restarted_and_a_hung_one_is_killed_at_the_stop() {
 #[test]
 fn process_1_reaps_orphans() {
     let lab = Lab::new(1);
-    let host = Host::new(&lab).behind(&["unshare", "--pid", "--kill-child", "--mount-proc"]);
+    let host = Host::new(&lab).behind(AS_PROCESS_1);
     let unshare = host.start_script("(sleep 600 &)");
     let run = child(&unshare, "run");
     let is_orphan = |pid: &Pid| proc_file(*pid, "comm") == "sleep\n";
@@ -313,9 +315,10 @@ fn tunnel_behaves_as_on_a_host() {
     // A sidecar's rules name no user, and it exits 2 s after the loss of the last interface.
     let rules = host.machine.run("nft", &["list", "ruleset"]);
     assert!(rules.contains("skuid != 65534 accept"), "{rules}");
+    let tunnel = child(&run, "--watch");
     host.machine.ip("link delete eth0");
     std::thread::sleep(seconds(4));
-    assert!(!run.log().contains("last interface"), "{}", run.log());
+    assert_eq!(child(&run, "--watch"), tunnel);
 }
 
 #[test]
@@ -346,7 +349,7 @@ fn member_runs_alone_and_the_trial_fails_without_the_capability_the_device_or_ro
     for (host, reason) in [
         (Host::new(&labs[0]).behind(WITHOUT_NET_ADMIN), "CAP_NET_ADMIN"),
         (Host::new(&labs[1]).behind(WITHOUT_DEVICE), "cannot open /dev/net/tun"),
-        (Host::new(&labs[2]).without_root(), "`user: root`"),
+        (Host::new(&labs[2]).without_root(), "start it as root"),
     ] {
         assert_ends(host.trial("nobody"), 1, reason);
         assert_runs_alone(&host, &mut host.start(), reason);
@@ -384,6 +387,9 @@ fn trial_leaves_no_trace_and_names_what_is_missing() {
     assert_ends(host.trial("4711"), 1, "uid 4711, but strict names only 65534");
     let without_kill = Host::new(&lab).behind(&["setpriv", "--bounding-set=-kill"]);
     assert_ends(without_kill.trial("nobody"), 1, "without CAP_KILL");
+    let file = fs::read_to_string(host.path("hushwire.toml")).unwrap();
+    fs::write(host.path("hushwire.toml"), file.replace(":51820", ":443")).unwrap();
+    assert_ends(host.trial("nobody"), 1, "port 443 needs the capability");
     host.machine.run("chmod", &["555", "/run"]);
     assert_ends(host.trial("nobody"), 1, "mount a tmpfs at /var/run");
     assert_ends(host.trial("nobody"), 1, "mount a writable volume there");
@@ -411,10 +417,29 @@ fn second_supervisor_with_the_same_state_starts_no_tunnel_until_the_first_exits(
 }
 
 #[test]
-fn child_of_a_shell_without_exec_is_stopped_too() {
+fn child_of_a_shell_without_exec_gets_the_time_to_save() {
     let lab = Lab::new(1);
-    let mut run = Host::new(&lab).start_script("sleep 600 & true");
-    let sleep = children(child(&run, "sleep 600"))[0];
+    let host = Host::new(&lab).behind(AS_PROCESS_1);
+    let slow = "(trap 'sleep 3; echo SAV''ED; exit' TERM; echo WAIT''ING; sleep 600 & wait) & true";
+    let mut unshare = host.start_script(slow);
+    logs(&unshare, "WAITING");
+    kill(child(&unshare, "run"), Signal::SIGTERM).unwrap();
+    wait_for("the supervisor's exit", seconds(30), || unshare.ended());
+    assert!(unshare.log().contains("SAVED"));
+}
+
+#[test]
+fn lost_key_and_missing_capability_are_named_after_a_good_start() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let mut run = host.start_script("true");
+    assert_ends(host.hushwire("reload", &[]), 0, "reloaded");
     run.terminate(seconds(20));
-    wait_for_exit(sleep);
+
+    fs::remove_file(host.path("private.key")).unwrap();
+    let host = host.behind(&["setpriv", "--bounding-set=-kill"]).behind(AS_PROCESS_1);
+    let mut member = host.start();
+    logs(member.process(), "waiting for a fix");
+    assert!(!member.process().log().contains("last good"));
+    Host { prefix: vec![], ..host }.doctor_says("without CAP_KILL");
 }
