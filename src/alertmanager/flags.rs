@@ -16,7 +16,8 @@ pub(crate) use super::membership::{LISTEN, PEER};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::sys::file;
 
-/// From Alertmanager 0.30 on, a new process notifies nothing for this long, although it reports `ready`.
+/// The flag, new in Alertmanager 0.30, for a delay during which a new process sends no
+/// notifications although it reports `ready`.
 pub(crate) const START_DELAY: &str = "--dispatch.start-delay";
 pub(crate) const TLS_CONFIG: &str = "--cluster.tls-config";
 pub(crate) const ADVERTISE: &str = "--cluster.advertise-address";
@@ -46,7 +47,7 @@ impl Migration {
         }
     }
 
-    /// Returns the launcher's message for it.
+    /// Returns the launcher's log message for this step.
     pub(super) fn describe(self) -> &'static str {
         match self {
             Self::Listen => "migration step 1, gossip is in plaintext",
@@ -86,7 +87,8 @@ impl Flags {
                 }
             }
 
-            // A pipe cannot be read a second time.
+            // Pass an `@file` on unexpanded only if it is a regular file. If it is a pipe, we have
+            // drained it, and Alertmanager could not read it again.
             let is_file = included(argument).is_some_and(|path| directory.join(path).is_file());
             if is_file && others == words && !words.iter().any(|word| word == "--") {
                 flags.others.push(argument.clone());
@@ -166,7 +168,7 @@ impl Flags {
             .collect()
     }
 
-    /// Returns the arguments with these address flags in place of their own.
+    /// Returns the arguments, with the original address flags replaced by `addresses`.
     pub(crate) fn with_addresses(&self, addresses: &[String]) -> Vec<OsString> {
         let mut arguments = self.others.clone();
         let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
@@ -174,8 +176,8 @@ impl Flags {
         arguments
     }
 
-    /// Returns the same flags with another value for `--cluster.peer-name`. It is never added: Alertmanager before 0.30
-    /// refuses it.
+    /// Returns the flags with a new value for `--cluster.peer-name`. If that flag is absent, it is
+    /// not added, because Alertmanager before 0.30 refuses it.
     pub(crate) fn renamed(&self, name: &str) -> Self {
         let mut words = self.expanded.clone();
         let is_flag = |word: &OsString| word.to_string_lossy().split('=').next() == Some(PEER_NAME);
@@ -186,7 +188,7 @@ impl Flags {
         Self::parse(&words)
     }
 
-    /// Returns the same flags without those of these names.
+    /// Returns a copy without the named flags and their values.
     pub(crate) fn without(&self, names: &[&str]) -> Self {
         let mut kept = Vec::new();
         let mut awaits_value = false;
@@ -208,7 +210,7 @@ impl Flags {
     /// A socket on all addresses sends from the address of the outgoing interface. So it reaches members on the overlay
     /// and outside it, and the firewall needs no exception.
     pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
-        // Go opens one socket for IPv4 and IPv6.
+        // `0.0.0.0` covers IPv6 too, because Go opens a dual-stack socket for it.
         let everywhere = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());
         let mut flags = vec![format!("{LISTEN}={everywhere}")];
         match step {
@@ -242,7 +244,8 @@ pub(super) fn address_flag_in(line: &str) -> Option<&'static str> {
     line.split([' ', '=', '"', '\'']).find_map(address_flag)
 }
 
-/// Returns true if a text has an address flag anywhere, also within a word. `--cluster.peer-timeout` is none.
+/// Returns true if a text contains an address flag, even within a word. A longer flag such as
+/// `--cluster.peer-timeout` does not count.
 pub(super) fn mentions_address_flag(text: &str) -> bool {
     let is_in_text =
         |flag: &&str| text.split(flag).skip(1).any(|rest| !rest.starts_with(['-', 's']));
@@ -265,7 +268,8 @@ fn is_specific(address: &impl AsRef<str>) -> bool {
     host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
 }
 
-/// Parses a duration as Go does, such as `500ms` or `1m30s`.
+/// Parses a duration in Go's syntax, such as `500ms` or `1m30s`. Units below a millisecond are not
+/// supported.
 pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
     let mut seconds = 0.0;
     while !text.is_empty() {
@@ -290,7 +294,8 @@ fn included(argument: &OsStr) -> Option<&Path> {
     argument.as_bytes().strip_prefix(b"@").map(|path| Path::new(OsStr::from_bytes(path)))
 }
 
-/// Returns the arguments in an `@file`, or the argument itself. Alertmanager reports an unreadable file.
+/// Returns the arguments in an `@file`. Any other argument is returned unchanged, and so is an
+/// unreadable `@file`, which Alertmanager will report.
 fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsString> {
     let path = included(argument).filter(|_| *files_left > 0);
     let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MAX_LEN)) else {

@@ -28,7 +28,8 @@ pub(crate) struct Observed {
     pub(crate) flags: Option<Flags>,
     /// The address of its gossip port; `None` if that is closed.
     pub(crate) gossip: Option<SocketAddr>,
-    /// The error completes "its API …". It is `PermissionDenied` if the API requires a password or TLS.
+    /// Alertmanager's API. An error's text completes the sentence "its API …", and its kind is
+    /// `PermissionDenied` if the API requires a password or TLS.
     pub(crate) api: io::Result<Api>,
 }
 
@@ -38,7 +39,7 @@ impl Observed {
         let listeners = listeners::all();
         let is_member = |listener: &&Listener| {
             let ip = listener.address.ip();
-            // A proxy or Kafka may have the port on all addresses.
+            // Check the owner of a wildcard listener, which may also be a proxy or Kafka.
             let is_wildcard =
                 ip.is_unspecified() && listener.process.is_none_or(|it| it.may_gossip());
             listener.is_tcp
@@ -69,7 +70,9 @@ impl Observed {
         let may_be_api = |listener: &&Listener| {
             let is_its = match process {
                 Some(_) => listener.process == process,
-                // While the member is stopped, a neighbour's container may have that port, or publish it.
+                // Without a known process, try the expected API port, but check its owner. While
+                // the member is stopped, another team's container may have that port, or publish
+                // it.
                 None => {
                     listener.address.port() == api_port
                         && listener
@@ -120,7 +123,8 @@ pub(crate) fn owns_gossip_port(process: Process) -> bool {
 fn gossip_port(process: Process, listeners: &[Listener]) -> Option<SocketAddr> {
     let flags = process.flags();
     let own = || listeners.iter().filter(|listener| listener.process == Some(process));
-    // With TLS, it has no UDP socket.
+    // The gossip port is the TCP listener with a UDP socket at the same address. With TLS,
+    // Alertmanager has no UDP socket, so go by the port in its flags.
     let is_gossip = |tcp: &&Listener| {
         own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
             || flags.has_tls() && Some(tcp.address.port()) == flags.gossip_port()
@@ -137,7 +141,8 @@ pub(crate) fn strays<'a>(
     addresses.filter(|address| !config.is_in_overlay(address.ip())).collect()
 }
 
-/// Returns the addresses that are listed under several names, because a killed member has restarted with a new one.
+/// Returns the addresses that are listed under several names, because a killed member has restarted
+/// with a new name.
 pub(crate) fn stale(alive: &Alive) -> BTreeSet<SocketAddr> {
     let neighbours = alive.iter().zip(alive.iter().skip(1));
     neighbours.filter(|(a, b)| a.0 == b.0).map(|((address, _), _)| *address).collect()

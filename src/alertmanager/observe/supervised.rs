@@ -93,7 +93,8 @@ impl Supervisor {
         DEFAULT_PATH.into()
     }
 
-    /// Returns true if its configuration is the same file as this one, under any path.
+    /// Returns true if the supervisor's configuration is the same file as `config`, even under
+    /// another path.
     fn uses(self, config: &Path) -> bool {
         let identity = |path: &Path| path.metadata().map(|file| (file.dev(), file.ino())).ok();
         identity(config).is_some_and(|ours| identity(&self.0.locate(&self.config())) == Some(ours))

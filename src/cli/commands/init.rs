@@ -184,7 +184,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         "Wrote the secret key {}, and printed {}'s part of the shared file. The next steps are in {}.",
         path.display(),
         arguments.name(),
-        // The image has no guides.
+        // The container image does not include the README.
         if Path::new(README).exists() { README } else { "hushwire's README" },
     );
     let mut notes = comment(&wrote);
@@ -198,7 +198,8 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         notes += &comment(&format!("note: {note}"));
     }
     if let Some(warning) = strict_warning(arguments, &text, config) {
-        // Nothing is cut until hushwire starts with this file.
+        // This is only a note, because `strict` blocks nothing until hushwire starts with this
+        // file.
         notes += &comment(&format!("note: {warning}"));
     }
 
@@ -208,18 +209,22 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
     Ok(())
 }
 
-/// Wraps a remark as a TOML comment, so that all that a terminal shows can be pasted into the file.
+/// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into
+/// the file.
 fn comment(remark: &str) -> String {
     // A path can contain control characters, which TOML forbids even in a comment.
     let wrapped = wrap::indented("# ".len(), &remark.replace(char::is_control, " "));
     wrapped.lines().map(|line| format!("# {}\n", line.trim_start())).collect()
 }
 
-/// Prints the block of an existing key, since the shell has just emptied the file with the first output. It still fails.
+/// Prints the block of an existing key again, and then fails. If the user has repeated
+/// `init > FILE`, the shell has just emptied the file that held the block.
 fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
-    // The command fails either way, and its message mentions the block only if that was printed.
+    // Ignore errors here. The command fails anyway, and its message mentions the block only if the
+    // block was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
-        // This output will replace the file on this machine, so the `[filter]` there does not count.
+        // Print `[filter]` even if this machine's file has that section, because the output is
+        // meant to replace that file.
         let text = output(key.public_key(), arguments, true);
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
@@ -252,10 +257,11 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
     filter.unwrap_or_default() + &block
 }
 
-/// Returns a warning if `--strict` meets a live cluster. `text` is the configuration that was printed.
+/// Returns a warning if `--strict` is given although Alertmanager is in a live cluster. `text` is
+/// the configuration that was printed.
 fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
-    // `hushwire check`, a later step, reports arguments that conflict with each other.
+    // Parsing fails if the arguments conflict with each other. `hushwire check` reports that later.
     let printed = parser::parse_for_all(text, path).ok()?;
     let warning = live_cluster::warning(&Config { strict, ..printed })?;
     Some(format!(
@@ -268,7 +274,7 @@ fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<Strin
 fn filter(arguments: &InitArgs) -> String {
     let others = overlay::addresses_of_others(overlay::is_hushwires);
     let others = others.into_iter().map(|(address, _)| address);
-    // The argument parser has validated them.
+    // Parsing cannot fail, because the argument parser has validated the endpoints.
     let endpoints = arguments
         .endpoints()
         .into_iter()
@@ -296,7 +302,8 @@ fn has_filter(config: &Path) -> bool {
     config::plain(&text).lines().any(|line| line.trim_start().starts_with("[filter]"))
 }
 
-/// Returns a `[[peer]]` block. No value needs escaping: the parsers of the arguments allow no such character.
+/// Returns a `[[peer]]` block. The argument parsers reject any character that TOML would need
+/// escaped.
 pub(super) fn block(
     name: &str,
     public_keys: &[PublicKey],
