@@ -95,8 +95,7 @@ pub(crate) fn is_forwarder(process: Process) -> bool {
 
 fn has_api_on(alertmanager: Process, port: u16) -> bool {
     let flags = alertmanager.flags();
-    let api = flags.value("--web.listen-address").unwrap_or_default();
-    api.ends_with(&format!(":{port}")) && flags.gossip_port() != Some(port)
+    flags.api_port() == Some(port) && flags.gossip_port() != Some(port)
 }
 
 /// Returns false for a wildcard listener that does not cover the address family of `own`.
