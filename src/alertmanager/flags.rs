@@ -29,7 +29,7 @@ const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
 /// The maximum number of `@file` arguments to expand, since a file can include itself.
 const MAX_FILES: usize = 64;
 
-/// An intermediate step in migrating a live cluster to the overlay. In both, the gossip port is open on all addresses.
+/// One of the two intermediate steps in migrating a live cluster to the overlay. In both steps, the gossip port is open on all addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Migration {
     /// Step 1: accept gossip from the overlay too

@@ -41,7 +41,7 @@ const PROXIES: [&str; 7] =
 pub(crate) struct LiveCluster {
     /// Why the cluster cannot move by an ordinary rolling restart.
     pub(crate) exception: Option<Exception>,
-    /// True if its members reach each other through local proxies.
+    /// True if the cluster's members reach each other through local proxies.
     pub(crate) is_proxied: bool,
     /// True if the member does not answer yet, and only its flags name other members.
     pub(crate) is_assumed: bool,

@@ -12,7 +12,7 @@ type Char = (char, Range<usize>);
 #[derive(Debug, Default)]
 pub(super) struct Word {
     chars: Vec<Char>,
-    /// Its bytes in the original text, with its quotes.
+    /// The word's bytes in the original text, with its quotes.
     pub(super) span: Range<usize>,
     /// True for a quoted value after `NAME=`.
     pub(super) is_quoted_value: bool,

@@ -54,7 +54,7 @@ pub(super) struct LocalAlertmanager<'a> {
     /// which no interface has any more.
     outdated: Vec<SocketAddr>,
     observed: Observed,
-    /// Its cluster label, as far as it is known.
+    /// Alertmanager's cluster label, as far as it is known.
     label: String,
     /// The members that Alertmanager lists, or the error from querying its gossip port.
     listed: Result<Alive, Error>,

@@ -130,7 +130,7 @@ fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool
         return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     };
 
-    // Check the parent's ID separately, because version 0.2 reports the worker's ID as `pid`.
+    // The port is ours if the parent or the worker holds it. In version 0.2, `running.pid` is the worker, so the parent's ID must come from its own field.
     let parent = running.parent.as_ref().map_or(0, |parent| parent.pid);
     ![running.pid, running.worker_pid, parent].contains(&owner.pid)
 }

@@ -51,8 +51,8 @@ pub(super) fn check(
     Some(failure.with_fix(format!("start all Alertmanagers with {needed}")))
 }
 
-/// Measures again if `first` exceeds the limit, because a busy machine can be slow for a moment.
-/// Returns the smaller value if both exceed it.
+/// Measures the round trip again if `first` exceeds the limit, because a busy machine can be slow for a moment.
+/// Returns the smaller value if both exceed the limit, and otherwise `None`.
 fn confirm_above(
     limit: Duration,
     first: Duration,

@@ -20,9 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// The Alertmanager of this machine.
 pub(super) struct LocalMember<'a> {
     pub(super) address: SocketAddr,
-    /// Its cluster label, as far as it is known.
+    /// The local member's cluster label, as far as it is known.
     pub(super) label: &'a str,
-    /// Its `--cluster.peer` flags, if its process is visible.
+    /// The local member's `--cluster.peer` flags, if its process is visible.
     pub(super) peer_flags: Option<&'a [String]>,
     /// The members that it lists.
     pub(super) listed: &'a Alive,
@@ -37,7 +37,7 @@ enum Response {
     /// queried address.
     State(Option<String>),
     Tls,
-    /// It closes the connection, as memberlist does on a wrong label.
+    /// The member closes the connection, as memberlist does on a wrong label.
     Closed,
     Nothing,
 }

@@ -44,7 +44,7 @@ pub(super) struct PeerResult<'a> {
     /// A suspected cause at the peer. It is reported unless the machines' reports already explain
     /// the problem.
     suspected: Option<Cause>,
-    /// True if its gossip port has just accepted a connection.
+    /// True if the peer's gossip port has just accepted a connection.
     is_listening: bool,
 }
 

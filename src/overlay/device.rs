@@ -19,7 +19,7 @@ pub struct InterfaceState {
     pub mtu: u32,
     pub up: bool,
     pub addresses: Vec<IpNet>,
-    /// True if it is in the network namespace of this process.
+    /// True if the interface is in the network namespace of this process.
     pub here: bool,
 }
 

@@ -67,7 +67,7 @@ pub struct Interface<'k> {
     index: [u8; 4],
     flags: i32,
     attributes: Vec<u8>,
-    /// Its addresses, in the kernel's order.
+    /// The interface's addresses, in the kernel's order.
     addresses: Vec<Address>,
     has_changed: Cell<bool>,
 }
@@ -103,7 +103,7 @@ impl<'k> Interface<'k> {
         Ok(())
     }
 
-    /// Returns its addresses, in the kernel's order.
+    /// Returns the interface's addresses, in the kernel's order.
     pub fn addresses(&self) -> Vec<IpNet> {
         self.addresses.iter().map(|address| address.net).collect()
     }

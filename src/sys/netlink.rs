@@ -305,13 +305,13 @@ impl AsRawFd for TableMonitor {
 /// An interface in a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Its index in its network namespace.
+    /// The interface's index in its network namespace.
     pub index: u32,
-    /// Its current name.
+    /// The interface's current name.
     pub name: String,
-    /// Its type if it is virtual; `None` for a network card or loopback.
+    /// The interface's type if it is virtual; `None` for a network card or loopback.
     pub kind: Option<String>,
-    /// True if it was deleted or has moved to another namespace.
+    /// True if the interface was deleted or has moved to another namespace.
     pub is_gone: bool,
 }
 

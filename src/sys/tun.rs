@@ -286,9 +286,9 @@ fn invalid(text: impl Into<String>) -> io::Error {
 /// A process that holds a TUN device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Its process id.
+    /// The owner's process id.
     pub pid: u32,
-    /// Its name, as `/proc/PID/comm` has it.
+    /// The owner's name, as `/proc/PID/comm` has it.
     pub command: String,
     /// True if the process is in the same network namespace as our own process. Its TUN device is
     /// then most likely there too.

@@ -32,7 +32,7 @@ const FAILBACK_DELAY: Duration = Duration::from_secs(30);
 /// How long an endpoint waits between two trials. A trial is a handshake, so at this interval it
 /// replaces the regular rekey, and adds no traffic.
 const TRIAL_INTERVAL: Duration = REKEY_AFTER_TIME;
-/// How long we avoid an endpoint that was losing datagrams. The time is long, because a trial often
+/// How long we avoid an endpoint that was losing datagrams. The time is long, because a brief trial of that endpoint often
 /// succeeds despite the loss, and would move us back.
 const LOSSY_HOLD_DOWN: Duration = Duration::from_secs(600);
 /// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1. So the score rises above
@@ -56,7 +56,7 @@ pub struct Candidate {
 /// Where the address of a [`Candidate`] comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It is written in the configuration, or was set with `wg`.
+    /// The endpoint is written in the configuration, or was set with `wg`.
     Configured,
     /// The host name at this position of the configured list resolves to it. All addresses of a name rank equally.
     Resolved { entry: usize },

@@ -33,7 +33,7 @@ use crate::sys::locked::{Locked, wipe_stack};
 /// Sessions that `Tunn` keeps (`N_SESSIONS` there). A session is stored at its index modulo this number.
 const SESSIONS: usize = 8;
 
-/// Our own key pair, shared by all peers.
+/// Our own key pair, which the sessions with all peers use.
 pub(super) struct Identity {
     secret: StaticSecret,
     public: x25519_dalek::PublicKey,
@@ -137,7 +137,7 @@ struct Initiation {
     index: u32,
     at: Instant,
     bytes: [u8; INITIATION_LEN],
-    /// True if it was retransmitted.
+    /// True if the initiation was retransmitted.
     is_repeated: bool,
 }
 

@@ -113,7 +113,7 @@ impl Inspected {
         Some((words[at].into(), options.map(|word| (*word).to_owned()).collect()))
     }
 
-    /// Returns true if its launcher has an option, such as `--wait`.
+    /// Returns true if the container's launcher has an option, such as `--wait`.
     pub(crate) fn has_launcher_option(&self, name: &str) -> bool {
         let options = self.launcher().map(|(_, options)| options).unwrap_or_default();
         options.iter().any(|option| option.split('=').next() == Some(name))

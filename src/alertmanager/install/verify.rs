@@ -40,7 +40,7 @@ impl Started {
             .then_some(Self { process, gossip: observed.gossip })
     }
 
-    /// Returns true if its gossip port drops even this machine's connections, as behind `IPAddressDeny=`.
+    /// Returns true if the started Alertmanager's gossip port drops even this machine's connections, as behind `IPAddressDeny=`.
     pub(crate) fn is_unreachable(&self) -> bool {
         let Some(address) = self.gossip else { return false };
         let label = self.process.flags().label();

@@ -109,12 +109,12 @@ impl Process {
         self.children().find_map(Self::find_alertmanager)
     }
 
-    /// Returns its child processes.
+    /// Returns the process's children.
     pub(crate) fn children(self) -> impl Iterator<Item = Self> {
         processes().filter(move |other| other.parent() == Some(self))
     }
 
-    /// Returns its parent process.
+    /// Returns the process's parent.
     pub(crate) fn parent(&self) -> Option<Self> {
         Some(Self { pid: *self.ids("PPid:").first()? })
     }
@@ -128,24 +128,24 @@ impl Process {
         }
     }
 
-    /// Returns its effective uid.
+    /// Returns the process's effective uid.
     pub(crate) fn uid(&self) -> Option<u32> {
         self.ids("Uid:").get(1).copied()
     }
 
-    /// Returns its real uid and gid, and its supplementary groups.
+    /// Returns the process's real uid and gid, and its supplementary groups.
     pub(crate) fn credentials(&self) -> Option<Ids> {
         Some(Ids::new(*self.ids("Uid:").first()?, *self.ids("Gid:").first()?, &self.ids("Groups:")))
     }
 
-    /// Returns its effective capabilities.
+    /// Returns the process's effective capabilities.
     pub(crate) fn capabilities(&self) -> Option<CapabilitySet> {
         let status = fs::read_to_string(self.path("status")).ok()?;
         let bits = status.lines().find_map(|line| line.strip_prefix("CapEff:"))?;
         u64::from_str_radix(bits.trim(), 16).ok().map(CapabilitySet::from_bits_retain)
     }
 
-    /// Returns true unless it has exited.
+    /// Returns true unless the process has exited.
     pub(crate) fn is_running(&self) -> bool {
         self.binary().is_ok()
     }
@@ -189,12 +189,12 @@ impl Process {
         now.checked_sub(Duration::from_millis(ticks * 10))
     }
 
-    /// Returns its binary and its arguments, as it was started.
+    /// Returns the process's binary and its arguments, as it was started.
     pub(crate) fn command(&self) -> Vec<OsString> {
         self.words("cmdline")
     }
 
-    /// Returns its arguments.
+    /// Returns the process's arguments.
     pub(crate) fn flags(&self) -> Flags {
         Flags::parse_in(self.words("cmdline").get(1..).unwrap_or_default(), &self.path("cwd"))
     }
@@ -221,7 +221,7 @@ impl Process {
         Some((message.replace(char::is_control, " "), fix.replace(char::is_control, " ")))
     }
 
-    /// Returns true if it is in the network namespace of the calling thread.
+    /// Returns true if the process is in the network namespace of the calling thread.
     pub(crate) fn is_in_this_namespace(&self) -> bool {
         let own = fs::read_link("/proc/thread-self/ns/net").ok();
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()

@@ -17,7 +17,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Returns true if it receives what is sent to this address.
+    /// Returns true if the socket receives what is sent to this address.
     pub(crate) fn accepts(&self, address: SocketAddr) -> bool {
         sockets::accepts(self.address, address)
     }

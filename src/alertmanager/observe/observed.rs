@@ -87,12 +87,12 @@ impl Observed {
         Self { listeners, process, flags, gossip, api }
     }
 
-    /// Returns true if its API requires a password or TLS.
+    /// Returns true if Alertmanager's API requires a password or TLS.
     pub(crate) fn is_protected(&self) -> bool {
         self.api.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
-    /// Returns its cluster label, which is empty if it has none; `None` if its flags are hidden.
+    /// Returns Alertmanager's cluster label, which is empty if it has none; `None` if its flags are hidden.
     pub(crate) fn label(&self) -> Option<String> {
         self.flags.as_ref().map(Flags::label)
     }

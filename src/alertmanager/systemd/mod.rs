@@ -114,7 +114,7 @@ impl Service {
             || self.get("SubState").starts_with("auto-restart")
     }
 
-    /// Returns true if it starts a container, or has a root directory of its own.
+    /// Returns true if the service starts a container, or has a root directory of its own.
     pub(crate) fn is_container(&self) -> bool {
         let program =
             self.command().first().and_then(|it| it.rsplit('/').next()).unwrap_or_default();
@@ -280,7 +280,7 @@ impl Service {
             .find_map(|line| binary_in_line(&line.text).map(|at| (line, at)))
     }
 
-    /// Returns its running Alertmanager.
+    /// Returns the service's running Alertmanager.
     pub(crate) fn process(&self) -> Option<Process> {
         let main =
             self.get("MainPID").parse().ok().filter(|pid| *pid != 0).map(|pid| Process { pid });

@@ -529,7 +529,7 @@ fn warn(warning: Option<String>) {
     }
 }
 
-/// Returns a line for the peers that have joined, and one for the others.
+/// Returns a line for the peers whose members have joined the cluster, and one for the others.
 fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
     let Some(Peers { joined, apart, absent }) = peers else {
         return "\nmembers not checked, because of TLS".to_owned();

@@ -293,7 +293,7 @@ impl<'a> Checks<'a> {
     }
 }
 
-/// Runs one poll in the network namespace of the interface.
+/// Runs one check of the tunnels or the members in the network namespace of the interface.
 fn in_overlay_netns(
     config: &Config,
     status: &DaemonState,

@@ -64,11 +64,11 @@ pub enum Absent {
 }
 
 impl Absent {
-    /// Returns true if this reason should be reported to the parent. `last` is the reason from the
+    /// Returns true if this reason for a missing container should be reported to the parent. `last` is the reason from the
     /// previous poll, and `told` is the reason that was last reported.
     ///
     /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
-    /// a number that changes each time, so such errors count as one reason.
+    /// a number that changes each time, so errors that differ only in numbers count as one reason.
     fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
         let words = |it: &Self| {
             let text = it.to_string();

@@ -171,7 +171,7 @@ impl Table {
         self.rules_for(DADDR, networks, verdict);
     }
 
-    /// Adds rules for packets with an address in these networks, one for each prefix length.
+    /// Adds firewall rules for packets whose source or destination, as the first argument selects, is in these networks. Networks with the same prefix length share one rule.
     pub fn rules_for(
         &mut self,
         [ipv4, ipv6]: Address,

@@ -73,7 +73,7 @@ impl BlockedPrefixes {
         if self.last_removal.elapsed() < ROUTE_TTL { addresses.collect() } else { BTreeSet::new() }
     }
 
-    /// Returns the addresses of removed machines.
+    /// Returns the overlay addresses of the machines that were removed from the configuration.
     pub(super) fn removed(&self) -> &Removed {
         &self.removed
     }

@@ -89,7 +89,7 @@ impl Child {
         Ok(worker)
     }
 
-    /// Returns its process id.
+    /// Returns the worker's process id.
     pub(super) fn id(&self) -> u32 {
         self.process.id()
     }

@@ -87,7 +87,7 @@ struct Helper {
     container: Container,
     process: Child,
     link: Link,
-    /// True once it has sent a report.
+    /// True once the watcher process has sent a report.
     has_worked: bool,
 }
 

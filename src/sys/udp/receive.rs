@@ -21,7 +21,7 @@ pub struct Received<'a> {
     pub from: Endpoint,
     /// The ECN bits of their IP headers.
     pub ecn: Ecn,
-    /// Their bytes, back to back.
+    /// The datagrams' bytes, back to back.
     contents: &'a [u8],
     /// Length of each datagram but the last, which may be shorter.
     segment_size: usize,

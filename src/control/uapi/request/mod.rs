@@ -19,7 +19,7 @@ pub type ZoneIndex = fn(&str) -> Option<u32>;
 pub enum Request {
     /// Requests the values that `wg show` and `wg showconf` print.
     Get,
-    /// Applies all changes, in this order.
+    /// Applies the changes of `wg set` to the device, in this order.
     Set(Vec<Change>),
     /// Requests the status that `hushwire status` prints.
     Status,
