@@ -1,4 +1,5 @@
-//! The table of causes: every reason for failed gossip that hushwire can name, with its wording, fix and rank.
+//! The table of causes: every reason for failed gossip that hushwire can name, with its wording,
+//! fix and rank.
 //!
 //! The status, the log, the metrics, `doctor` and the outage log all take their labels, wording and
 //! precedence from here. A message states what was observed, or says "may" if the evidence is
@@ -65,7 +66,8 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message, fix, trouble }`.
+/// Defines [`Cause`] from rows of `Variant = label, rank, manual section, fix in a pod { message,
+/// fix, trouble }`.
 ///
 /// The texts are format strings, so the compiler checks their placeholders. If there is a detail,
 /// the text after `+` is appended to the message, or `with_detail` replaces the message.
@@ -104,7 +106,8 @@ macro_rules! causes {
                 match self { $(Self::$name => $label,)+ }
             }
 
-            /// Returns the trouble label for a side; `None` if the tunnel does not observe this cause there.
+            /// Returns the trouble label for a side; `None` if the tunnel does not observe this
+            /// cause there.
             pub(crate) const fn trouble_label(self, side: Side) -> Option<&'static str> {
                 match (self, side) {
                     $($($((Self::$name, Side::$side) => Some($trouble),)+)?)+
@@ -374,9 +377,9 @@ causes! {
         fix: "correct the MTU of the path, or set mtu = 1200 in [interface] in your copy of the file, and roll that out",
     }
 
-    // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in use.
-    // `EgressFirewall` comes first so that it takes precedence: an outbound firewall also drops the
-    // responses to incoming SYNs, and so looks like an inbound firewall too.
+    // Host firewalls. The doctor replaces the first three fixes with the rule for the firewall in
+    // use. `EgressFirewall` comes first so that it takes precedence: an outbound firewall also
+    // drops the responses to incoming SYNs, and so looks like an inbound firewall too.
     EgressFirewall = "firewall_out", Located, "Host firewall", Mesh {
         message: "a firewall on {machine} drops outbound packets to the tunnel",
         fix: "allow the overlay interface on {machine}",
@@ -606,7 +609,8 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
-    /// Parses the stored reason of an outage: a trouble label, or the label of a cause on the observer's side.
+    /// Parses the stored reason of an outage: a trouble label, or the label of a cause on the
+    /// observer's side.
     pub(crate) fn from_label(label: &str) -> Option<Self> {
         let own = Cause::ALL.iter().map(|it| (*it, Side::Observer, it.label()));
         let (cause, side, _) =

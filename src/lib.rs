@@ -19,33 +19,33 @@
 //! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command reaches
 //!   the daemon only through the control socket and the state directory. It never relies on the
 //!   daemon's internals, because the daemon may be another version.
-//! - [`doctor`]: gathers facts about the host, the peers and Alertmanager, and checks them. It never changes anything,
-//!   and never knows how its findings are printed.
+//! - [`doctor`]: gathers facts about the host, the peers and Alertmanager, and checks them. It
+//!   never changes anything, and never knows how its findings are printed.
 //! - [`process`]: the parent, the worker, the resolver, the supervisor of `run`, and hushwire's own
 //!   systemd unit. The parent never reads a key, or any input from a peer or a client. The worker
 //!   never has a capability. The resolver has neither keys nor capabilities.
 //! - [`alertmanager`]: launches Alertmanager on the overlay, installs the launcher
 //!   (`hushwire exec`) in Alertmanager's unit, and observes the running Alertmanager. The launcher
 //!   never knows a key, and never needs a running hushwire: whatever fails, Alertmanager starts.
-//! - [`container`]: Docker's network driver, and the client of the engine API. It never knows what runs in a container,
-//!   and leaves the interface to the parent.
-//! - [`overlay`]: reconciles interface, routes and firewall with their declaration. It never knows a key, a session, or
-//!   whether a peer is up.
-//! - [`control`]: the control socket and the Prometheus endpoint. It parses requests and renders replies, and never knows
-//!   which process responds.
-//! - [`health`]: status, diagnoses and outages, as plain data, and the log of those outages. It never knows how they were
-//!   measured, and never probes anything.
-//! - [`packets`]: the packet loop, between the TUN, the sockets and the tunnel. It never knows the configuration file or
-//!   a host name, and never takes a lock for a packet.
+//! - [`container`]: Docker's network driver, and the client of the engine API. It never knows what
+//!   runs in a container, and leaves the interface to the parent.
+//! - [`overlay`]: reconciles interface, routes and firewall with their declaration. It never knows
+//!   a key, a session, or whether a peer is up.
+//! - [`control`]: the control socket and the Prometheus endpoint. It parses requests and renders
+//!   replies, and never knows which process responds.
+//! - [`health`]: status, diagnoses and outages, as plain data, and the log of those outages. It
+//!   never knows how they were measured, and never probes anything.
+//! - [`packets`]: the packet loop, between the TUN, the sockets and the tunnel. It never knows the
+//!   configuration file or a host name, and never takes a lock for a packet.
 //! - [`config`]: parses the TOML file, or reports every error with its position. It never knows the
 //!   state of the network: a port that is in use is a conflict with the machine, and does not make
 //!   the file invalid.
-//! - [`tunnel`]: the WireGuard protocol as pure state, with failover, resend, probes and the leave message. It never
-//!   knows a socket, a file or the clock: bytes and time are arguments.
+//! - [`tunnel`]: the WireGuard protocol as pure state, with failover, resend, probes and the leave
+//!   message. It never knows a socket, a file or the clock: bytes and time are arguments.
 //! - [`cause`]: the reasons for failed gossip, with the label, rank, message and fix of each. It
 //!   never knows how a cause is detected.
-//! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never knows WireGuard, gossip
-//!   or the configuration.
+//! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never
+//!   knows WireGuard, gossip or the configuration.
 //! - [`net`]: packet formats and offloads. It never knows a peer, and does no I/O.
 //! - [`text`]: line wrapping, shell quoting and timestamps. It never knows what a text is about.
 //!
@@ -59,23 +59,25 @@
 //!
 //! # Add a flag
 //!
-//! 1. Add a field to the command's arguments, such as `StatusArgs` in `cli/commands/status.rs`, and use it in the same
-//!    file. Its documentation is its help text.
-//! 2. Describe it in `../config/man/hushwire.8`, and run `UPDATE_GOLDEN=1 cargo test --test cli completions`.
+//! 1. Add a field to the command's arguments, such as `StatusArgs` in `cli/commands/status.rs`, and
+//!    use it in the same file. Its documentation is its help text.
+//! 2. Describe it in `../config/man/hushwire.8`, and run
+//!    `UPDATE_GOLDEN=1 cargo test --test cli completions`.
 //!
 //! A new command needs a new file in `cli/commands/`, a variant of `Command` in
 //! `cli/commands/mod.rs`, and a name in `cli/help.rs`.
 //!
 //! # Add a key to the configuration
 //!
-//! 1. Add a field to `Config` in `config/model.rs`, and its default to the conversion in `compat/config.rs`. `Interface`
-//!    and `Peer` are still public, so they need a copy in `compat/` before they can grow.
+//! 1. Add a field to `Config` in `config/model.rs`, and its default to the conversion in
+//!    `compat/config.rs`. `Interface` and `Peer` are still public, so they need a copy in `compat/`
+//!    before they can grow.
 //! 2. Read the key in `config/parser.rs`, or in `config/blocks.rs` for `[[peer]]`. That makes the
 //!    key valid, because a section accepts exactly the keys that the parser reads from it. Also
 //!    list the key in `SECTIONS` of `config/section.rs`, so that a user who puts it in the wrong
 //!    section gets a hint.
-//! 3. Describe it in `../config/hushwire.toml` and `../config/man/hushwire.toml.5`, and add an invalid value to
-//!    `../tests/cli/config_errors/`.
+//! 3. Describe it in `../config/hushwire.toml` and `../config/man/hushwire.toml.5`, and add an
+//!    invalid value to `../tests/cli/config_errors/`.
 //!
 //! Older versions reject the new key, so after a rollback they also reject the saved copy of the
 //! last good configuration. To avoid that, comment the key out in the copy, as `config/strict.rs`
@@ -83,10 +85,12 @@
 //!
 //! # Add a metric
 //!
-//! 1. If `DaemonState` in `health/state.rs` lacks the value, add a field with `#[serde(default)]`, because an older daemon
-//!    does not send it. Fill it in `process/worker/report.rs`, and give it a default in `compat/state.rs`.
+//! 1. If `DaemonState` in `health/state.rs` lacks the value, add a field with `#[serde(default)]`,
+//!    because an older daemon does not send it. Fill it in `process/worker/report.rs`, and give it
+//!    a default in `compat/state.rs`.
 //! 2. Add the family in `control/metrics/families.rs`. The suffix of its name determines its type.
-//! 3. Describe it in `../config/prometheus/README.md`, and test it in `../tests/machines/diagnosis/metrics.rs`.
+//! 3. Describe it in `../config/prometheus/README.md`, and test it in
+//!    `../tests/machines/diagnosis/metrics.rs`.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!
@@ -105,16 +109,20 @@
 //!
 //! # The start of an Alertmanager, and its crash
 //!
-//! 1. `alertmanager/systemd/launch.sh` for an attached unit, or a container's entrypoint, runs `hushwire exec`
+//! 1. `alertmanager/systemd/launch.sh` for an attached unit, or a container's entrypoint, runs
+//!    `hushwire exec`
 //! 2. `alertmanager/membership.rs`, `find`: reads the addresses that the parent has published
 //! 3. `alertmanager/flags.rs`, `with_addresses`: replaces Alertmanager's address flags
-//! 4. `alertmanager/launch/timers.rs`, `missing`: adds the cluster timers that the operator has not set
+//! 4. `alertmanager/launch/timers.rs`, `missing`: adds the cluster timers that the operator has not
+//!    set
 //! 5. `alertmanager/launch/launcher.rs`, `run`: execs Alertmanager; if the overlay is unusable,
 //!    runs Alertmanager without a cluster until the overlay is up
-//! 6. `process/parent/active.rs`, `poll_alertmanager`: sees the new listener, updates `strict`, and tells the worker
+//! 6. `process/parent/active.rs`, `poll_alertmanager`: sees the new listener, updates `strict`, and
+//!    tells the worker
 //! 7. `tunnel/resets.rs`, `poll`: ends Alertmanager's attempt to join an unreachable peer, which
 //!    would delay its start
-//! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has closed
+//! 8. `process/parent/alertmanager_exit.rs`, `update`: after a crash, sees that the gossip port has
+//!    closed
 //! 9. `tunnel/leave.rs`, `leaves`: builds the leave message for each peer
 //!
 //! # `hushwire run`, from the start of a container to its stop
@@ -128,7 +136,8 @@
 //!
 //! # The move of a member in a live cluster
 //!
-//! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next two steps
+//! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next
+//!    two steps
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
 //! 3. `alertmanager/convergence/joined.rs`, `poll`: decides whether those members form one cluster,
 //!    and whether they include every live member of that cluster
@@ -163,16 +172,20 @@
 //!
 //! 1. `cli/commands/attach_container/mod.rs`, `attach`: asks Docker for the container, and refuses
 //!    to go on if the change would harm a member
-//! 2. `cli/commands/attach_container/host.rs`, `attach`: installs the launcher, `hushwire.netns` and the drop-in, and
-//!    restarts hushwire; after a failure, it rolls all that back
+//! 2. `cli/commands/attach_container/host.rs`, `attach`: installs the launcher, `hushwire.netns`
+//!    and the drop-in, and restarts hushwire; after a failure, it rolls all that back
 //! 3. `alertmanager/container/additions.rs`, `render`: lists the lines to add to the container's
 //!    definition; the operator adds them, and deploys the container again
-//! 4. `process/parent/container_watcher.rs`, `watch`: the parent has started a process that follows the container
-//! 5. `alertmanager/launch/launcher.rs`, `wait_for_overlay`: in the new container, the launcher waits for its address
+//! 4. `process/parent/container_watcher.rs`, `watch`: the parent has started a process that follows
+//!    the container
+//! 5. `alertmanager/launch/launcher.rs`, `wait_for_overlay`: in the new container, the launcher
+//!    waits for its address
 //! 6. `container/engine/mod.rs`, `follow`: Docker reports the container's init process, and the
 //!    parent receives a descriptor of that process
-//! 7. `process/parent/managed_overlay.rs`, `set_target`: the interface now belongs in the namespace of that process
-//! 8. `overlay/reconciler.rs`, `apply`: moves a new interface there, and gives it the firewall table, addresses and routes
+//! 7. `process/parent/managed_overlay.rs`, `set_target`: the interface now belongs in the namespace
+//!    of that process
+//! 8. `overlay/reconciler.rs`, `apply`: moves a new interface there, and gives it the firewall
+//!    table, addresses and routes
 //! 9. `packets/mod.rs`, `set_tun`: packets flow through the new TUN, using the existing sessions,
 //!    and the launcher execs Alertmanager
 //!

@@ -1,7 +1,9 @@
-//! A compromised worker sends false messages to its parent, and gets no other interface, namespace, address or route.
+//! A compromised worker sends false messages to its parent, and gets no other interface, namespace,
+//! address or route.
 //!
-//! The parent starts its own program with the argument `worker`. Here this is the test program, which takes that for a
-//! filter. So one test plays all three roles: itself, the parent and the worker.
+//! The parent starts its own program with the argument `worker`. Here this is the test program,
+//! which takes that for a filter. So one test plays all three roles: itself, the parent and the
+//! worker.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
@@ -136,7 +138,8 @@ fn call(number: libc::c_long, arguments: [i64; 4]) -> Option<i32> {
     reason = "no crate has all of these calls, with arguments that the kernel refuses"
 )]
 fn call_with(number: libc::c_long, [a, b, c, d]: [i64; 4], last: i64) -> Option<i32> {
-    // SAFETY: each pointer is invalid, which the kernel refuses, or points to a buffer that lives through the call.
+    // SAFETY: each pointer is invalid, which the kernel refuses, or points to a buffer that lives
+    // through the call.
     let result = unsafe { libc::syscall(number, a, b, c, d, 0, last) };
     (result == -1)
         .then(|| io::Error::last_os_error().raw_os_error().expect("an error of the kernel"))
@@ -212,7 +215,8 @@ fn as_worker<T: Send>(before: impl FnOnce() + Send, function: impl FnOnce() -> T
     std::thread::scope(|scope| scope.spawn(confined).join()).expect("no panic")
 }
 
-/// The kernel sends SIGIO to the owner of a socket, which kills most processes. This tries every command, not a list.
+/// The kernel sends SIGIO to the owner of a socket, which kills most processes. This tries every
+/// command, not a list.
 #[test]
 fn compromised_worker_cannot_make_another_process_the_owner_of_a_socket() {
     const F_GETOWN_EX: i64 = 16;
@@ -263,7 +267,8 @@ const REVIEWED: [&str; 5] = [
     "setfsgid setns fanotify_mark lookup_dcookie",
 ];
 
-/// Makes each call fail with `EDOM` that has this last argument. A later filter takes precedence with its own error.
+/// Makes each call fail with `EDOM` that has this last argument. A later filter takes precedence
+/// with its own error.
 fn intercept_calls(mark: u32) {
     let instruction = |code: u32, k, jf| libc::sock_filter { code: code as u16, jt: 0, jf, k };
     let mut program = [
@@ -277,7 +282,8 @@ fn intercept_calls(mark: u32) {
     assert_eq!(call(libc::SYS_seccomp, [mode, 0, &raw const filter as i64, 0]), None);
 }
 
-/// Finds omissions in the deny list: the names come from the kernel's headers. None of the calls is executed.
+/// Finds omissions in the deny list: the names come from the kernel's headers. None of the calls is
+/// executed.
 #[test]
 fn every_system_call_is_denied_to_the_worker_or_reviewed() {
     const MARK: u32 = 0x7fff_fff0;

@@ -1,4 +1,5 @@
-//! The overlay in the kernel: hushwire corrects changes by other programs, and changes nothing else.
+//! The overlay in the kernel: hushwire corrects changes by other programs, and changes nothing
+//! else.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
@@ -223,7 +224,8 @@ fn packet_from_an_overlay_address_leaves_by_no_other_interface() {
     }
 }
 
-/// A prefix of the file can be a network of the machine, or become one later. Its administrator must still get in.
+/// A prefix of the file can be a network of the machine, or become one later. Its administrator
+/// must still get in.
 #[test]
 fn machine_stays_reachable_in_its_own_networks() {
     for [own, other] in [["172.20.5.1/24", "172.20.5.2/24"], ["fd55::1/64", "fd55::2/64"]] {
@@ -237,7 +239,8 @@ fn machine_stays_reachable_in_its_own_networks() {
             machine.inside(|| install_firewall(&overlay)).expect("it is installed");
             assert!(reaches(&neighbour, own) && reaches(&machine, other), "{overlay:?}");
         }
-        // Even if the file takes the machine's own address for an overlay address, only the gossip is closed.
+        // Even if the file takes the machine's own address for an overlay address, only the gossip
+        // is closed.
         let address: IpAddr = own.parse().expect("an address");
         let routes = [address.into()].into();
         let mistaken = Overlay { addresses: [].into(), routes, ..overlay(2) };
@@ -251,7 +254,8 @@ fn machine_stays_reachable_in_its_own_networks() {
     }
 }
 
-/// `nft list ruleset` saves the rules of all programs. One table that `nft` cannot read would keep all others away.
+/// `nft list ruleset` saves the rules of all programs. One table that `nft` cannot read would keep
+/// all others away.
 #[test]
 fn saved_table_can_be_loaded_for_every_interface_name() {
     let machine = Machine::new("machine");

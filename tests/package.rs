@@ -1,5 +1,6 @@
-//! Runs the scripts of the packages in a directory that stands for the machine's root, with a `systemctl` that only
-//! writes down what it is asked. tests/boot/steps/attach.sh tests the removal, which needs a real systemd.
+//! Runs the scripts of the packages in a directory that stands for the machine's root, with a
+//! `systemctl` that only writes down what it is asked. tests/boot/steps/attach.sh tests the
+//! removal, which needs a real systemd.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -65,7 +66,8 @@ impl Root {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Runs a shell script, for which this root has /etc, /run and /var/lib. `flags` is $ARGS, as systemd sets it.
+    /// Runs a shell script, for which this root has /etc, /run and /var/lib. `flags` is $ARGS, as
+    /// systemd sets it.
     fn run(&self, script: &str, arguments: &[&str], flags: &str) -> Output {
         let root = self.0.path().to_str().unwrap();
         let mounts =
@@ -79,7 +81,8 @@ impl Root {
         shell.output().unwrap()
     }
 
-    /// Returns the $ARGS with which Alertmanager starts. The shell reads the file for systemd by the same rules.
+    /// Returns the $ARGS with which Alertmanager starts. The shell reads the file for systemd by
+    /// the same rules.
     fn flags_after_start(&self, flags: &str) -> String {
         let _ = fs::remove_file(self.path("run/hushwire-alertmanager"));
         let script = include_str!("../config/systemd/alertmanager-args");

@@ -4,7 +4,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-/// Runs a script in an empty project, as an ordinary user without a terminal. Returns its exit code and its words.
+/// Runs a script in an empty project, as an ordinary user without a terminal. Returns its exit code
+/// and its words.
 fn run(script: &str) -> (Option<i32>, String) {
     let project = TempDir::new().unwrap();
     let script = format!("exec 2>&1; cp \"$0\"/{{Cargo.toml,scripts/lib/common.sh}} .\n{script}");

@@ -1,4 +1,5 @@
-//! Finds out which member of a cluster answers at an address, whatever address that member advertises.
+//! Finds out which member of a cluster answers at an address, whatever address that member
+//! advertises.
 //!
 //! A member that listens on all addresses answers on the overlay even before it has moved there.
 //! Its member list does not say which entry is its own. So we ping it under each listed name,

@@ -1,4 +1,5 @@
-//! The launcher's command: finds Alertmanager among its words, behind any prefix such as `env`, `nice` or `tini --`.
+//! The launcher's command: finds Alertmanager among its words, behind any prefix such as `env`,
+//! `nice` or `tini --`.
 //!
 //! `systemd/launch.sh` has the same search, for a machine without the binary.
 
@@ -13,7 +14,8 @@ use std::path::{Path, PathBuf};
 /// parts, so that hushwire's own binary does not match.
 const HELP_TEXT: [&str; 2] = ["Alertmanager configuration", "file name."];
 
-/// Returns the position of Alertmanager's binary in a command. `search_path` is the value of `$PATH`.
+/// Returns the position of Alertmanager's binary in a command. `search_path` is the value of
+/// `$PATH`.
 pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usize> {
     let mut candidates = Vec::new();
     for (at, word) in words.iter().enumerate() {

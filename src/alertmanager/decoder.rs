@@ -49,7 +49,8 @@ pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
 /// is used.
 static REPORT: OnceLock<fn(String)> = OnceLock::new();
 
-/// A part of a response that is passed on as it arrives, so that a response of any size fits in memory.
+/// A part of a response that is passed on as it arrives, so that a response of any size fits in
+/// memory.
 pub(super) type Record = [u64; 4];
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Record);
 
@@ -81,7 +82,8 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
     /// Decodes the response that arrives on a stream, and passes its records to `visit`.
     ///
     /// # Errors
-    /// `TimedOut` after the stream's deadline, `InvalidData` if the response is malformed, or [`FAILED`].
+    /// `TimedOut` after the stream's deadline, `InvalidData` if the response is malformed, or
+    /// [`FAILED`].
     pub(super) fn read(&self, stream: TimedStream, visit: Visit<'_>) -> io::Result<T> {
         let Some(report) = REPORT.get() else {
             return (self.decode)(&mut BufReader::new(stream), visit);

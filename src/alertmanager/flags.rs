@@ -1,7 +1,8 @@
 //! Alertmanager's argument list: finds the flags with cluster addresses, and replaces them.
 //!
-//! The syntax is that of kingpin, Alertmanager's parser: `--flag=value`, `--flag value`, and `@file` with one argument
-//! per line. All other arguments pass through byte for byte, including those that Alertmanager will refuse.
+//! The syntax is that of kingpin, Alertmanager's parser: `--flag=value`, `--flag value`, and
+//! `@file` with one argument per line. All other arguments pass through byte for byte, including
+//! those that Alertmanager will refuse.
 
 use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -29,7 +30,8 @@ const ADDRESS_FLAGS: [&str; 3] = [LISTEN, ADVERTISE, PEER];
 /// The maximum number of `@file` arguments to expand, since a file can include itself.
 const MAX_FILES: usize = 64;
 
-/// One of the two intermediate steps in migrating a live cluster to the overlay. In both steps, the gossip port is open on all addresses.
+/// One of the two intermediate steps in migrating a live cluster to the overlay. In both steps, the
+/// gossip port is open on all addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Migration {
     /// Step 1: accept gossip from the overlay too
@@ -207,8 +209,8 @@ impl Flags {
 
     /// Returns the address flags for a step of a migration.
     ///
-    /// A socket on all addresses sends from the address of the outgoing interface. So it reaches members on the overlay
-    /// and outside it, and the firewall needs no exception.
+    /// A socket on all addresses sends from the address of the outgoing interface. So it reaches
+    /// members on the overlay and outside it, and the firewall needs no exception.
     pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
         // `0.0.0.0` covers IPv6 too, because Go opens a dual-stack socket for it.
         let everywhere = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());

@@ -66,7 +66,8 @@ pub(crate) enum Advice {
     Guess(String),
 }
 
-/// A [`warning`] that another thread determines, so that a frozen Alertmanager cannot hold up a reload.
+/// A [`warning`] that another thread determines, so that a frozen Alertmanager cannot hold up a
+/// reload.
 pub(crate) struct PendingWarning(Receiver<Option<String>>);
 
 /// An Alertmanager outside the overlay that may be this machine's member.
@@ -91,12 +92,14 @@ struct Local {
     /// True if this member lists another member at a loopback address, which indicates a local
     /// proxy.
     is_proxied: bool,
-    /// True if the installed rules of `strict` block its gossip. It may still list members that it meets through the tunnel.
+    /// True if the installed rules of `strict` block its gossip. It may still list members that it
+    /// meets through the tunnel.
     is_cut_off: bool,
 }
 
 impl LiveCluster {
-    /// Returns the cluster of an Alertmanager; `None` if it is alone, `strict` cuts it off, or all members have moved.
+    /// Returns the cluster of an Alertmanager; `None` if it is alone, `strict` cuts it off, or all
+    /// members have moved.
     pub(crate) fn of(process: Process, config: &Config) -> Option<Self> {
         let flags = process.flags();
         flags.gossip_port()?;
@@ -156,7 +159,8 @@ pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
     Local::of(process, config).is_some_and(|local| local.is_cut_off)
 }
 
-/// Returns true if the installed rules of `strict` cover a gossip port of the caller's network namespace.
+/// Returns true if the installed rules of `strict` cover a gossip port of the caller's network
+/// namespace.
 pub(crate) fn is_covered_by_strict(gossip: SocketAddr, config: &Config) -> bool {
     let installed = overlay::installed_strict(&config.interface.name).ok().flatten();
     installed.is_some_and(|users| covers(&users, owner(gossip), gossip, config))
@@ -167,7 +171,8 @@ fn owner(address: SocketAddr) -> Option<u32> {
     Sockets::list_all().tcp.iter().find(|socket| socket.address == address).map(|socket| socket.uid)
 }
 
-/// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on the overlay.
+/// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on
+/// the overlay.
 ///
 /// `fix` returns how the member of this machine gets the launcher.
 pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice> {
@@ -279,7 +284,8 @@ fn warning_among(candidates: &[Candidate], config: &Config) -> Option<String> {
     None
 }
 
-/// Returns the listeners on the gossip port that gossip outside every overlay, and belong to none of the candidates.
+/// Returns the listeners on the gossip port that gossip outside every overlay, and belong to none
+/// of the candidates.
 fn other_gossip_ports(candidates: &[Candidate], config: &Config) -> Vec<Socket> {
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
     let mut ports = sockets.tcp.clone();
@@ -448,7 +454,8 @@ fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Excep
     }
 }
 
-/// Returns true if a proxy listens on a port of the host. The calling thread may be in a container's namespace.
+/// Returns true if a proxy listens on a port of the host. The calling thread may be in a
+/// container's namespace.
 fn proxy_holds_host_port(port: u16) -> bool {
     let on_host = Process { pid: std::process::id() }.in_its_netns(listeners::all);
     let on_port = on_host.into_iter().flatten().filter(|it| it.address.port() == port);

@@ -1,7 +1,9 @@
-//! The gossip addresses of one member and its peers, and how a launcher without the private key learns them.
+//! The gossip addresses of one member and its peers, and how a launcher without the private key
+//! learns them.
 //!
-//! The daemon publishes them as JSON beside the last good configuration. That file holds no secret, is world-readable,
-//! and survives a reboot. Launchers of other versions read it, so fields may be added and never changed.
+//! The daemon publishes them as JSON beside the last good configuration. That file holds no secret,
+//! is world-readable, and survives a reboot. Launchers of other versions read it, so fields may be
+//! added and never changed.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -151,7 +153,8 @@ impl Sources {
         Err(problem)
     }
 
-    /// Finds this machine in the configuration: by the given name, else by its address, else by the host name.
+    /// Finds this machine in the configuration: by the given name, else by its address, else by the
+    /// host name.
     fn read_config(&self) -> Result<Membership, String> {
         let all = config::read(&self.config)
             .and_then(|text| parser::parse_for_all(&text, &self.config))

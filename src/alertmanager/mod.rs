@@ -1,25 +1,31 @@
 //! Everything that puts an Alertmanager on the overlay, and checks that it has joined.
 //!
-//! Alertmanager's flags come from units, scripts, Compose files and charts, which hushwire must not edit. All of them
-//! end in one argument list, which the launcher rewrites. Nothing here may keep an Alertmanager from starting.
+//! Alertmanager's flags come from units, scripts, Compose files and charts, which hushwire must not
+//! edit. All of them end in one argument list, which the launcher rewrites. Nothing here may keep
+//! an Alertmanager from starting.
 //!
 //! The jobs:
 //!
 //! - [`launch`]: `hushwire exec`, and the flags that it adds
-//! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`] starts
+//! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`]
+//!   starts
 //! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
 //! - [`container`]: the containers of Alertmanager, and what their definitions lack
 //! - [`convergence`]: whether this member has joined, and whether the next one may restart
-//! - [`standing`]: whether the member is absent, alone, in a live cluster or on the overlay, for automation
-//! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that has yet to move
+//! - [`standing`]: whether the member is absent, alone, in a live cluster or on the overlay, for
+//!   automation
+//! - [`strict`]: the users whose gossip must stay in the tunnel; [`live_cluster`]: the cluster that
+//!   has yet to move
 //!
 //! Shared modules:
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
-//! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into them
+//! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into
+//!   them
 //! - [`flags`]: parses and rewrites an argument list
 //! - [`launch_mode`]: how the launcher has started an Alertmanager
-//! - [`memberlist`]: a client of the gossip port; [`decoder`]: the sandbox for its responses, and those of the API
+//! - [`memberlist`]: a client of the gossip port; [`decoder`]: the sandbox for its responses, and
+//!   those of the API
 //! - [`census`]: which member answers at an address
 
 pub(crate) mod census;

@@ -1,4 +1,5 @@
-//! Where this machine's member stands: absent, alone, in a live cluster outside the overlay, or on the overlay.
+//! Where this machine's member stands: absent, alone, in a live cluster outside the overlay, or on
+//! the overlay.
 //!
 //! Automation uses the result to decide whether to turn `strict` on, and no running hushwire is
 //! needed for it. A wrong result would split a live cluster, so a state that cannot be observed is
@@ -22,7 +23,8 @@ use crate::config::model::Config;
 use crate::config::netns::Container;
 use crate::container::engine::Docker;
 
-/// How long a member gets to start. It may wait 30 s for the interface, and then for peers that do not answer.
+/// How long a member gets to start. It may wait 30 s for the interface, and then for peers that do
+/// not answer.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a member with configured peers must stay alone before we report it as alone.
 /// Alertmanager dials a missing peer again after 15 s at the latest.
@@ -62,7 +64,8 @@ pub(crate) struct Standing {
     /// True if the member is alone although its flags name peers, and a member on the overlay could
     /// join it.
     pub(crate) awaits_peers: bool,
-    /// For a member on the overlay: the machines whose member answers through the tunnel, and has not moved.
+    /// For a member on the overlay: the machines whose member answers through the tunnel, and has
+    /// not moved.
     pub(crate) peers_outside: Vec<String>,
 }
 
@@ -75,7 +78,8 @@ enum Unclear {
 }
 
 impl Standing {
-    /// Observes the member until its state is clear. `config.path` must be the file of hushwire's service.
+    /// Observes the member until its state is clear. `config.path` must be the file of hushwire's
+    /// service.
     #[expect(clippy::disallowed_methods, reason = "it measures its own timeouts")]
     pub(crate) fn observe(target: &Target<'_>, config: &Config) -> Result<Self, String> {
         if !config.interface.has_alertmanager {

@@ -43,7 +43,8 @@ struct Listeners {
 impl Confinement {
     /// Returns the rules for a namespace that has these sockets now; `None` without `strict`.
     ///
-    /// `expects_member` is false if the member of this configuration runs in another namespace, or on no machine.
+    /// `expects_member` is false if the member of this configuration runs in another namespace, or
+    /// on no machine.
     pub(crate) fn update(
         &mut self,
         strict: &Strict,
@@ -184,7 +185,8 @@ pub(super) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool 
     !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another()
 }
 
-/// Returns true if a socket is bound to an address that no interface of the caller's namespace has any more.
+/// Returns true if a socket is bound to an address that no interface of the caller's namespace has
+/// any more.
 pub(crate) fn is_outdated(address: SocketAddr) -> bool {
     let ip = address.ip();
     !ip.is_unspecified()

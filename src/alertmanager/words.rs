@@ -1,7 +1,8 @@
-//! Splits text into words by the quoting rules that shell scripts, units and environment files have in common.
+//! Splits text into words by the quoting rules that shell scripts, units and environment files have
+//! in common.
 //!
-//! Each word keeps its span in the original text, also inside a quoted list such as `ARGS="--a='b' --c"`. Nothing is
-//! expanded.
+//! Each word keeps its span in the original text, also inside a quoted list such as
+//! `ARGS="--a='b' --c"`. Nothing is expanded.
 
 use std::ops::Range;
 
@@ -38,7 +39,8 @@ pub(super) fn split(text: &str) -> Result<Vec<Word>, Unclosed> {
     split_chars(&text.char_indices().map(|(at, c)| (c, at..at + c.len_utf8())).collect::<Vec<_>>())
 }
 
-/// Returns the text of each word. With an unclosed quote, which systemd tolerates, it splits at whitespace.
+/// Returns the text of each word. With an unclosed quote, which systemd tolerates, it splits at
+/// whitespace.
 pub(super) fn unquoted(text: &str) -> Vec<String> {
     match split(text) {
         Ok(words) => words.iter().map(Word::text).collect(),

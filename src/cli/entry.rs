@@ -1,7 +1,7 @@
 //! Parses the command line, runs the command and turns its result into an exit code.
 //!
-//! An error is one message on standard error, never a backtrace. A closed standard output (`hushwire status | head`) is
-//! not an error.
+//! An error is one message on standard error, never a backtrace. A closed standard output
+//! (`hushwire status | head`) is not an error.
 
 use std::io::{self, Write};
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! The list of commands in `hushwire --help`, grouped by task. clap itself has only one heading for them.
+//! The list of commands in `hushwire --help`, grouped by task. clap itself has only one heading for
+//! them.
 
 use clap::Subcommand;
 

@@ -13,7 +13,8 @@ use super::LogLevel;
 use super::environment::{text, variable};
 use crate::sys::{journal, log};
 
-/// Starts the log on standard error, at the level of the argument, else of `$LOG_LEVEL`, else `info`.
+/// Starts the log on standard error, at the level of the argument, else of `$LOG_LEVEL`, else
+/// `info`.
 pub(super) fn start(argument: Option<LogLevel>) {
     let given = text("LOG_LEVEL");
     let known = given.as_deref().and_then(|value| LogLevel::from_str(value, true).ok());

@@ -1,7 +1,8 @@
 //! Detects that a supposed interface name is really a mistyped command, or a command of another
 //! program.
 //!
-//! Nearly any word can be the name of an interface. Without this check, `hushwire stauts` would create one.
+//! Nearly any word can be the name of an interface. Without this check, `hushwire stauts` would
+//! create one.
 
 use clap::CommandFactory;
 
@@ -33,7 +34,8 @@ pub(super) fn hint(name: &str) -> Option<String> {
     }
 }
 
-/// Returns the most similar command: one typing error away, or two if it has more than four letters.
+/// Returns the most similar command: one typing error away, or two if it has more than four
+/// letters.
 fn similar_command(name: &str) -> Option<String> {
     let similar = commands()
         .map(|command| (strsim::osa_distance(name, &command), command))
@@ -43,7 +45,8 @@ fn similar_command(name: &str) -> Option<String> {
 
 /// Returns the commands that an interface's name must not resemble.
 ///
-/// `run` is not among them, because `tun`, `run0` and `run` itself were valid names before it existed.
+/// `run` is not among them, because `tun`, `run0` and `run` itself were valid names before it
+/// existed.
 fn commands() -> impl Iterator<Item = String> {
     let commands = Cli::command();
     let names: Vec<_> = commands.get_subcommands().map(|one| one.get_name().to_owned()).collect();

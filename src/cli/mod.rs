@@ -1,8 +1,8 @@
 //! The command line, and the options that several commands share. Each command's own options are in
 //! [`commands`].
 //!
-//! The documentation of these types is the help text, which fits 80 columns.
-//! Values are parsed by the rules of the configuration, so that a command never gets an invalid one.
+//! The documentation of these types is the help text, which fits 80 columns. Values are parsed by
+//! the rules of the configuration, so that a command never gets an invalid one.
 
 pub mod commands;
 mod entry;

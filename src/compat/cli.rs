@@ -96,8 +96,8 @@ pub struct Arguments {
 impl Arguments {
     /// Parses the command line.
     ///
-    /// `for_device` is true if the environment variables are those of a bare device. Then any name is treated as an
-    /// interface, even if it resembles a command.
+    /// `for_device` is true if the environment variables are those of a bare device. Then any name
+    /// is treated as an interface, even if it resembles a command.
     ///
     /// # Errors
     /// A usage error, or the text of `--help` and `--version`.
@@ -142,7 +142,8 @@ pub enum Command {
     Genpsk(KeyOutput),
 }
 
-/// Gives a subcommand its help and all its options, for a caller that embeds [`Command`] in its own parser.
+/// Gives a subcommand its help and all its options, for a caller that embeds [`Command`] in its own
+/// parser.
 fn current_definition(command: clap::Command) -> clap::Command {
     match Cli::command().find_subcommand(command.get_name()) {
         Some(current) if Command::has_subcommand(command.get_name()) => current.clone(),

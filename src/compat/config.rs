@@ -1,4 +1,5 @@
-//! The configuration as versions 0.3 to 0.10 published it. Its methods forward to those of [`model::Config`].
+//! The configuration as versions 0.3 to 0.10 published it. Its methods forward to those of
+//! [`model::Config`].
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -30,11 +31,13 @@ pub struct Config {
     pub docker_plugin: bool,
     /// The TCP address on which metrics are served; `None` disables them.
     pub metrics: Option<SocketAddr>,
-    /// Values that may not have the effect that the operator expects, each with its position in the file.
+    /// Values that may not have the effect that the operator expects, each with its position in the
+    /// file.
     pub warnings: Vec<String>,
 }
 
-/// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
+/// Reads a configuration without any key. All machines are peers until [`Config::for_block`]
+/// selects one.
 ///
 /// # Errors
 /// All errors, except those of keys.

@@ -1,4 +1,5 @@
-//! The keys and their loader as versions 0.3 to 0.10 published them, without the standby keys of a rotation.
+//! The keys and their loader as versions 0.3 to 0.10 published them, without the standby keys of a
+//! rotation.
 
 use std::path::Path;
 

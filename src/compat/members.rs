@@ -10,7 +10,8 @@ use crate::alertmanager::convergence::connectivity::list_differences;
 pub use crate::alertmanager::memberlist::Member;
 use crate::alertmanager::memberlist::{self, Alive, Entry, Error, Kind};
 
-/// The size of the largest Alertmanager state that version 0.3 accepted. hushwire has no such limit any more, and keeps the constant only for code that was written against 0.3.
+/// The size of the largest Alertmanager state that version 0.3 accepted. hushwire has no such limit
+/// any more, and keeps the constant only for code that was written against 0.3.
 pub const LIMIT: usize = 24 << 20;
 
 /// The state of one Alertmanager.

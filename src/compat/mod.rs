@@ -1,10 +1,12 @@
-//! The paths, names and types of released versions, so that code written against them keeps compiling.
+//! The paths, names and types of released versions, so that code written against them keeps
+//! compiling.
 //!
 //! When a public type must grow, its released form moves here, with a conversion to the private
 //! type that replaces it. If the parent module of an old path still exists, that module has a
 //! hidden re-export for the path.
 //!
-//! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier version.
+//! No other module uses these items, except for `state.rs`, which lets hushwire talk to an earlier
+//! version.
 
 #[doc(hidden)]
 pub mod members;

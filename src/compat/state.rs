@@ -1,4 +1,5 @@
-//! Converts between the typed state and its public views, for a command and a daemon of different versions.
+//! Converts between the typed state and its public views, for a command and a daemon of different
+//! versions.
 //!
 //! Versions 0.3 and 0.4 send state as sentences in `conflicts`, and compare them. The sentences
 //! here are therefore a wire format: never reword them. No other file may parse them.

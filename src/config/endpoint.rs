@@ -1,7 +1,8 @@
 //! `endpoint` in a `[[peer]]` block: where the other machines reach this one.
 //!
-//! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the TCP fallback while
-//! UDP is blocked: the machine listens on its port, and the others connect to it.
+//! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the
+//! TCP fallback while UDP is blocked: the machine listens on its port, and the others connect to
+//! it.
 
 use std::fmt::{self, Display};
 use std::net::{IpAddr, SocketAddr};
@@ -80,7 +81,8 @@ impl Display for PeerEndpoint {
 impl FromStr for PeerEndpoint {
     type Err = ValueError;
 
-    /// Parses `name:port`, `address:port` or `[IPv6 address]:port`, each with or without `tcp:` before it.
+    /// Parses `name:port`, `address:port` or `[IPv6 address]:port`, each with or without `tcp:`
+    /// before it.
     fn from_str(text: &str) -> Result<Self, ValueError> {
         if text.is_empty() {
             return Err(ValueError::new("\"\" is not an endpoint").allowed(ALLOWED).hint(FOR_NAT));

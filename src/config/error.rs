@@ -1,6 +1,7 @@
 //! Configuration errors, each with its position in the file.
 //!
-//! Text from the file reaches an error only through [`quoted`], which hides secrets and control characters.
+//! Text from the file reaches an error only through [`quoted`], which hides secrets and control
+//! characters.
 
 use std::cell::RefCell;
 use std::fmt::Display;

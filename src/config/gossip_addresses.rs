@@ -1,7 +1,7 @@
 //! The members of the cluster: the overlay address at which each Alertmanager listens.
 //!
-//! An Alertmanager has one gossip address, and cannot reach the other address family. So all machines derive the same
-//! family from the same file.
+//! An Alertmanager has one gossip address, and cannot reach the other address family. So all
+//! machines derive the same family from the same file.
 
 use std::net::IpAddr;
 
@@ -18,7 +18,8 @@ impl Config {
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
     ///
-    /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer has only subnets.
+    /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer
+    /// has only subnets.
     pub(crate) fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
         self.choose(&single(peer))
     }
@@ -65,7 +66,8 @@ impl Config {
 
     /// Returns true if the members use IPv4.
     ///
-    /// They use the family that all of them have. If that is both or neither, the first address in the file decides.
+    /// They use the family that all of them have. If that is both or neither, the first address in
+    /// the file decides.
     fn prefers_ipv4(&self) -> bool {
         let peers = self.peers.iter().map(|peer| (peer.has_alertmanager, single(peer)));
         let mut machines: Vec<_> = peers.collect();

@@ -60,7 +60,8 @@ pub(crate) fn parse(
     report.result(read)
 }
 
-/// Reads the keys, and narrows the configuration to the machine that has them. Returns `None` only after an error.
+/// Reads the keys, and narrows the configuration to the machine that has them. Returns `None` only
+/// after an error.
 fn for_this_machine(
     parsed: Parsed<'_>,
     report: &Report<'_>,
@@ -153,7 +154,8 @@ fn refuse_published(private: &PrivateKey, blocks: &[Block<'_>]) {
     }
 }
 
-/// Reads the Kubernetes site of this machine, and reports a private key that belongs to another pod.
+/// Reads the Kubernetes site of this machine, and reports a private key that belongs to another
+/// pod.
 fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> Option<Site> {
     let site = match Site::read(report.path) {
         Ok(site) => site?,

@@ -1,7 +1,7 @@
 //! Reads the configuration file, which is TOML, and reports all its errors at once.
 //!
-//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A [`model::Config`] is
-//! always valid: no other code has to validate it.
+//! All machines have the same file. Each one finds its own `[[peer]]` block by its public key. A
+//! [`model::Config`] is always valid: no other code has to validate it.
 //!
 //! - `model` has the resulting types
 //! - `text` normalizes encodings and look-alike characters
@@ -11,7 +11,8 @@
 //! - `blocks` reads the `[[peer]]` blocks and compares them
 //! - `endpoint` parses the underlay addresses of a machine
 //! - `netns` parses the network namespace of the interface, `own_netns` its per-machine override
-//! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the Alertmanagers
+//! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the
+//!   Alertmanagers
 //! - `values` parses single values
 //! - `strict` parses whose gossip is confined to the tunnel
 //! - `revoked` finds the keys that were removed from a file, even if the file is invalid

@@ -1,4 +1,5 @@
-//! A parsed configuration and its keys, as plain data. `parser` and `loader` create them, so they are always valid.
+//! A parsed configuration and its keys, as plain data. `parser` and `loader` create them, so they
+//! are always valid.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -39,7 +40,8 @@ pub(crate) struct Config {
     pub(crate) docker_socket: PathBuf,
     /// The TCP address on which metrics are served; `None` disables them.
     pub(crate) metrics: Option<SocketAddr>,
-    /// Values that may not have the effect that the operator expects, each with its position in the file.
+    /// Values that may not have the effect that the operator expects, each with its position in the
+    /// file.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -52,8 +54,8 @@ impl Config {
 
     /// Narrows the configuration for all machines to one machine.
     ///
-    /// `block` is the index of its own `[[peer]]` block, which supplies the defaults for `[interface]`, or `None` for a
-    /// machine without a block.
+    /// `block` is the index of its own `[[peer]]` block, which supplies the defaults for
+    /// `[interface]`, or `None` for a machine without a block.
     #[must_use]
     pub(crate) fn for_block(mut self, block: Option<usize>) -> Self {
         let interface = &mut self.interface;
@@ -175,7 +177,8 @@ pub(crate) struct Keys {
     pub(crate) private: PrivateKey,
     /// The key shared with each peer of the configuration, in the same order.
     pub(crate) preshared: Vec<Option<PresharedKey>>,
-    /// The second preshared key of each peer that has two, during a rotation. `None` stands for no preshared key.
+    /// The second preshared key of each peer that has two, during a rotation. `None` stands for no
+    /// preshared key.
     pub(crate) standby: BTreeMap<PublicKey, Option<PresharedKey>>,
 }
 
@@ -198,7 +201,8 @@ pub struct Interface {
     pub has_endpoint: bool,
     /// The ports of the TCP fallback, from our own `[[peer]]` block.
     pub tcp_ports: Vec<u16>,
-    /// The overlay addresses of this machine with their prefix lengths; at least one if the machine is known.
+    /// The overlay addresses of this machine with their prefix lengths; at least one if the machine
+    /// is known.
     pub address: Vec<IpNet>,
     /// The subnets behind this machine, from our own `[[peer]]` block.
     pub behind: Vec<IpNet>,

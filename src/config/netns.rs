@@ -58,8 +58,8 @@ impl Selector {
 }
 
 impl Netns {
-    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME`, `docker:PROJECT/SERVICE` or `docker:label=KEY=VALUE`.
-    /// `socket` is Docker's API socket.
+    /// Parses `/path`, `name:NAME`, `pid:NUMBER`, `docker:NAME`, `docker:PROJECT/SERVICE` or
+    /// `docker:label=KEY=VALUE`. `socket` is Docker's API socket.
     ///
     /// # Errors
     /// The text has another form.

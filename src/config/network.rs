@@ -46,7 +46,8 @@ pub fn line(networks: &[IpNet]) -> String {
 impl Config {
     /// Returns advice for a file without `network`: a sentence, then the lines to add.
     ///
-    /// `others` are the addresses of other interfaces. Returns `None` if the subnet contains a foreign address.
+    /// `others` are the addresses of other interfaces. Returns `None` if the subnet contains a
+    /// foreign address.
     pub(crate) fn proposal(&self, others: &[IpAddr]) -> Option<String> {
         let endpoints = self.peers.iter().flat_map(|peer| &peer.endpoints);
         let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));

@@ -1,6 +1,7 @@
 //! Parses a configuration file into the part that is the same on all machines.
 //!
-//! The privileged parent runs this code, so it must never open a key file. `loader` does that, and finds this machine.
+//! The privileged parent runs this code, so it must never open a key file. `loader` does that, and
+//! finds this machine.
 
 use std::io;
 use std::path::Path;
@@ -77,7 +78,8 @@ fn read_text(path: &Path) -> Result<String, ValueError> {
     Ok(strict::reveal(&text::decode(&bytes)))
 }
 
-/// Reads a configuration without any key. All machines are peers until [`Config::for_block`] selects one.
+/// Reads a configuration without any key. All machines are peers until [`Config::for_block`]
+/// selects one.
 ///
 /// # Errors
 /// All errors, except those of keys.

@@ -1,4 +1,5 @@
-//! The value of `preshared_key_file`: one file, or two alternatives while a key is added, rotated or removed.
+//! The value of `preshared_key_file`: one file, or two alternatives while a key is added, rotated
+//! or removed.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,8 @@ pub(super) const KEY: &str = "preshared_key_file";
 /// name.
 const NONE: &str = "none";
 
-/// The preshared keys that a section allows, as files or as their contents. `None` stands for no preshared key.
+/// The preshared keys that a section allows, as files or as their contents. `None` stands for no
+/// preshared key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Preshared<T> {
     /// The key that a handshake tries first.

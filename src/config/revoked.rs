@@ -1,7 +1,8 @@
 //! Finds the public keys that the operator has removed from a configuration file, even if that file
 //! is invalid.
 //!
-//! A start with an invalid file uses the last good configuration. A machine removed since must not regain access.
+//! A start with an invalid file uses the last good configuration. A machine removed since must not
+//! regain access.
 
 use std::collections::BTreeSet;
 

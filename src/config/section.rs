@@ -1,7 +1,7 @@
 //! Reads the sections of a TOML document key by key.
 //!
-//! A section allows the keys that were read from it; [`Section::end`] reports all others. Every error goes to the
-//! [`Report`] and reading continues, so that one run finds all errors.
+//! A section allows the keys that were read from it; [`Section::end`] reports all others. Every
+//! error goes to the [`Report`] and reading continues, so that one run finds all errors.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -133,7 +133,8 @@ impl<'a> Section<'a> {
         self.read(key, |value| string(value, read))
     }
 
-    /// Reads a list of strings. Returns the valid ones with their positions; `None` if all are invalid.
+    /// Reads a list of strings. Returns the valid ones with their positions; `None` if all are
+    /// invalid.
     ///
     /// A single string needs no brackets, and commas may separate values within a string.
     pub(super) fn list<T>(

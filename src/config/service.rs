@@ -1,6 +1,7 @@
 //! Checks that the systemd service can read its configuration and keys, for `hushwire check`.
 //!
-//! `check` runs as root, which can read all files. The service may run as its own user, which cannot.
+//! `check` runs as root, which can read all files. The service may run as its own user, which
+//! cannot.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -43,7 +44,8 @@ impl ServiceUser {
         }
     }
 
-    /// Returns the file that systemd copies for the service. `file` is its name in the configuration.
+    /// Returns the file that systemd copies for the service. `file` is its name in the
+    /// configuration.
     pub(super) fn source(&self, file: &Path) -> Option<&Path> {
         let credential = self.credentials.iter().find(|(name, _)| name == file);
         credential.map(|(_, source)| source.as_path())

@@ -1,7 +1,8 @@
 //! `strict` in `[filter]`: whose gossip must stay in the tunnel.
 //!
-//! Version 0.3 rejects this key. So that it can still start after a rollback, the last good configuration is
-//! stored with the key behind a special comment mark, which later versions remove when they read any file.
+//! Version 0.3 rejects this key. So that it can still start after a rollback, the last good
+//! configuration is stored with the key behind a special comment mark, which later versions remove
+//! when they read any file.
 
 use std::ops::RangeInclusive;
 

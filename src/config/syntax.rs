@@ -1,6 +1,7 @@
 //! Parses TOML, and explains the first error.
 //!
-//! The parser's messages are in TOML's terms. Each of the mistakes that operators commonly make has its own hint.
+//! The parser's messages are in TOML's terms. Each of the mistakes that operators commonly make has
+//! its own hint.
 
 use toml::de::{DeTable, Error};
 

@@ -1,8 +1,8 @@
 //! Normalizes configuration text as editors, web pages and word processors write it.
 //!
-//! TOML has only ASCII quotes and spaces. Look-alike characters can mean nothing else here, and an operator could not
-//! see the difference, so they are read as their ASCII equivalents. Every character stays on its line, so error
-//! positions match the operator's file.
+//! TOML has only ASCII quotes and spaces. Look-alike characters can mean nothing else here, and an
+//! operator could not see the difference, so they are read as their ASCII equivalents. Every
+//! character stays on its line, so error positions match the operator's file.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,8 @@ pub(super) fn decode(bytes: &[u8]) -> String {
     let unit = match bytes {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
-        // Invalid UTF-8 is harmless in a comment. Elsewhere, no value accepts the replacement character.
+        // Invalid UTF-8 is harmless in a comment. Elsewhere, no value accepts the replacement
+        // character.
         _ => return String::from_utf8_lossy(bytes).into_owned(),
     };
 
@@ -61,7 +62,8 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     visible.into()
 }
 
-/// Returns a hash of a configuration, which is the same on every machine and in every version (FNV-1a).
+/// Returns a hash of a configuration, which is the same on every machine and in every version
+/// (FNV-1a).
 ///
 /// It has 48 bits, because Prometheus stores it as a floating-point number.
 pub(crate) fn hash(text: &str) -> u64 {
@@ -79,8 +81,8 @@ pub(super) fn is_alphanumeric_or(text: &str, others: &str) -> bool {
     text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
 }
 
-/// Returns true for a byte order mark or a zero-width character. Concatenated files can have a byte order mark in the
-/// middle.
+/// Returns true for a byte order mark or a zero-width character. Concatenated files can have a byte
+/// order mark in the middle.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{feff}' | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{ad}')
 }

@@ -105,7 +105,8 @@ pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
     Ok(net)
 }
 
-/// Parses the overlay addresses of one machine: `10.99.0.2/32`, `10.99.0.2` (the same), `fd00:99::/64`.
+/// Parses the overlay addresses of one machine: `10.99.0.2/32`, `10.99.0.2` (the same),
+/// `fd00:99::/64`.
 ///
 /// # Errors
 /// The value is not a usable unicast address or subnet, or it could mean either, as `10.99.0.2/24`
@@ -222,7 +223,8 @@ fn ports(text: &str) -> Option<RangeInclusive<u16>> {
     (first <= last).then(|| first.get()..=last.get())
 }
 
-/// Parses a TCP address to listen on: `127.0.0.1:9586`, `[::1]:9586`, or `:9586` for all addresses of the machine.
+/// Parses a TCP address to listen on: `127.0.0.1:9586`, `[::1]:9586`, or `:9586` for all addresses
+/// of the machine.
 ///
 /// # Errors
 /// The text has another form.
@@ -240,7 +242,8 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, ValueError> {
         .ok_or_else(|| invalid("address to listen on", text, allowed))
 }
 
-/// Parses the path of a Unix socket: `/run/docker.sock`, or `unix:///run/docker.sock` as Docker writes it.
+/// Parses the path of a Unix socket: `/run/docker.sock`, or `unix:///run/docker.sock` as Docker
+/// writes it.
 ///
 /// # Errors
 /// The path is not absolute.

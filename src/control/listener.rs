@@ -1,4 +1,5 @@
-//! Accepts the clients of all servers: the control socket, Prometheus, Docker, and peers that connect by TCP.
+//! Accepts the clients of all servers: the control socket, Prometheus, Docker, and peers that
+//! connect by TCP.
 //!
 //! Each client has a task of its own, so that none delays another, and their number is limited.
 #![cfg_attr(
@@ -18,8 +19,8 @@ use tokio::time::sleep;
 /// Maximum concurrent clients of one server.
 const CLIENT_LIMIT: usize = 64;
 
-/// Serves each accepted client in a task of its own. Once `closed` is ready, it accepts no more, and returns when the last
-/// one is done.
+/// Serves each accepted client in a task of its own. Once `closed` is ready, it accepts no more,
+/// and returns when the last one is done.
 ///
 /// When there are 64 clients, a new one replaces the oldest.
 pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
@@ -48,7 +49,8 @@ pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
                 clients.push_back(tasks.spawn(serve_client(stream)));
             }
             Err(error) => {
-                // Usually the process has no free descriptor. Wait instead of retrying in a busy loop.
+                // Usually the process has no free descriptor. Wait instead of retrying in a busy
+                // loop.
                 tracing::warn!(%error, "cannot accept a client");
                 sleep(Duration::from_millis(100)).await;
             }

@@ -1,4 +1,5 @@
-//! The servers that operators and monitoring talk to: the control socket and the Prometheus endpoint.
+//! The servers that operators and monitoring talk to: the control socket and the Prometheus
+//! endpoint.
 
 pub mod listener;
 pub mod metrics;

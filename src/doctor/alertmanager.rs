@@ -1,4 +1,5 @@
-//! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says about the cluster.
+//! Checks of the Alertmanager on this machine: where its gossip port is open, and what its API says
+//! about the cluster.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -116,8 +117,8 @@ impl Inside {
 }
 
 impl<'a> LocalAlertmanager<'a> {
-    /// Inspects Alertmanager. Returns `None` if none can be expected to work: without the overlay interface, for a bare
-    /// device, or if the configuration says that this machine has none.
+    /// Inspects Alertmanager. Returns `None` if none can be expected to work: without the overlay
+    /// interface, for a bare device, or if the configuration says that this machine has none.
     ///
     /// # Errors
     /// This process may not enter the namespace of the interface.
@@ -309,7 +310,8 @@ impl<'a> LocalAlertmanager<'a> {
         recipe: &Recipe,
         is_pod: bool,
     ) -> Vec<Check> {
-        // The kernel accepts connections for a frozen process, so its peers may see nothing wrong yet.
+        // The kernel accepts connections for a frozen process, so its peers may see nothing wrong
+        // yet.
         if matches!(self.listed, Err(Error::Timeout(_))) && !self.observed.is_protected() {
             return vec![Check::failed_here(Cause::Hung, "")];
         }
@@ -430,7 +432,8 @@ impl<'a> LocalAlertmanager<'a> {
         }
     }
 
-    /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on a repeated flag.
+    /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on
+    /// a repeated flag.
     fn launcher_fix(&self) -> String {
         let fix = self.container_fix.clone().or_else(attach::explain);
         fix.unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned())
@@ -510,7 +513,8 @@ impl<'a> LocalAlertmanager<'a> {
     }
 }
 
-/// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a migration.
+/// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a
+/// migration.
 pub(super) fn check_launch() -> Option<Check> {
     // Search the containers too, unless the member is known to be in this namespace. The launcher
     // may have refused a step precisely because its container is not on the overlay's network.
@@ -544,7 +548,8 @@ pub(super) fn is_alone(launch: &Check) -> bool {
     launch.cause() == Some(Cause::RunningAlone)
 }
 
-/// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent, nothing will restart it.
+/// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent,
+/// nothing will restart it.
 fn running_alone(process: Process) -> Check {
     let failure = Check::failed_here(Cause::RunningAlone, "");
     let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
@@ -581,7 +586,8 @@ fn remove_unrelated_programs(listeners: &mut Vec<Listener>, port: u16) {
     listeners.retain(|it| it.address.port() != port || it.process.is_none_or(is_related));
 }
 
-/// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside it.
+/// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside
+/// it.
 fn retain_reachable_gossip(listeners: &mut Vec<Listener>, config: &Config, own_ips: &[IpAddr]) {
     // An address of another hushwire's overlay does not count as open, because that hushwire
     // protects it.
@@ -594,7 +600,8 @@ fn retain_reachable_gossip(listeners: &mut Vec<Listener>, config: &Config, own_i
     });
 }
 
-/// Removes the sockets of other clusters that use the port of `own` at another address. `process` listens on `own`.
+/// Removes the sockets of other clusters that use the port of `own` at another address. `process`
+/// listens on `own`.
 ///
 /// A socket is removed if another Alertmanager owns it, or if it lists different members. The
 /// remaining sockets may be proxies that forward to our member.

@@ -1,4 +1,5 @@
-//! The cluster as this machine sees it: the reports of all machines, and the diagnoses that follow from them.
+//! The cluster as this machine sees it: the reports of all machines, and the diagnoses that follow
+//! from them.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +47,8 @@ impl ClusterView {
         self.machine(peer).filter(|it| it.through.is_none())?.report.as_ref()
     }
 
-    /// Returns true if anything is known to keep gossip from passing between this machine and a peer.
+    /// Returns true if anything is known to keep gossip from passing between this machine and a
+    /// peer.
     pub(super) fn has_diagnosis(&self, peer: &PeerStatus) -> bool {
         self.diagnoses_of(peer).next().is_some()
     }
@@ -62,7 +64,8 @@ impl ClusterView {
             && !others.any(|(_, it)| misses_it(it))
     }
 
-    /// Removes the diagnoses of a peer that only describe symptoms, because a check has found their cause.
+    /// Removes the diagnoses of a peer that only describe symptoms, because a check has found their
+    /// cause.
     pub(super) fn drop_symptoms(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses
@@ -170,7 +173,8 @@ fn unreported(name: &Option<String>, public_key: &str) -> Machine {
     Machine { name: name.clone(), public_key: public_key.to_owned(), through: None, report: None }
 }
 
-/// Returns the index of this machine. If it is missing, it is inserted at the position of its block.
+/// Returns the index of this machine. If it is missing, it is inserted at the position of its
+/// block.
 fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
     let configured = facts.config.as_ref().map(|config| &config.interface);
 
@@ -209,7 +213,8 @@ fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMa
     indices
 }
 
-/// Replaces the report of this machine with its status, so that the diagnoses agree with the other checks.
+/// Replaces the report of this machine with its status, so that the diagnoses agree with the other
+/// checks.
 fn set_own_report(
     cluster: &mut ClusterState,
     own: usize,

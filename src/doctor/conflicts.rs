@@ -1,4 +1,5 @@
-//! Conflicts of a configuration with this machine: names, ports and addresses that are already in use.
+//! Conflicts of a configuration with this machine: names, ports and addresses that are already in
+//! use.
 //!
 //! A conflict is not an error in the file, which all machines share. But it can make a reload fail
 //! or degrade a start, so the operator needs to know in advance.
@@ -114,7 +115,8 @@ fn tcp(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     config.interface.tcp_ports.iter().filter_map(conflict).collect()
 }
 
-/// Returns true if a bind failed because a process other than the running hushwire holds the TCP port.
+/// Returns true if a bind failed because a process other than the running hushwire holds the TCP
+/// port.
 fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool {
     if error.kind() != io::ErrorKind::AddrInUse {
         return false;
@@ -130,7 +132,8 @@ fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool
         return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     };
 
-    // The port is ours if the parent or the worker holds it. In version 0.2, `running.pid` is the worker, so the parent's ID must come from its own field.
+    // The port is ours if the parent or the worker holds it. In version 0.2, `running.pid` is the
+    // worker, so the parent's ID must come from its own field.
     let parent = running.parent.as_ref().map_or(0, |parent| parent.pid);
     ![running.pid, running.worker_pid, parent].contains(&owner.pid)
 }

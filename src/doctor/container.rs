@@ -1,6 +1,7 @@
 //! The findings and fixes for a member that runs in a container.
 //!
-//! Other containers may belong to other teams. This module sends them no request, and never takes one for the member.
+//! Other containers may belong to other teams. This module sends them no request, and never takes
+//! one for the member.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Detects a configuration file that was changed and not reloaded, for `status`, `doctor` and `check`.
+//! Detects a configuration file that was changed and not reloaded, for `status`, `doctor` and
+//! `check`.
 
 use std::path::Path;
 

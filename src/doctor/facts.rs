@@ -47,7 +47,8 @@ impl Facts {
         Some((config, config.peers.iter().find(|it| it.has_key(&key))?))
     }
 
-    /// Returns the overlay address of a peer, if the interface is up and has an address of that family.
+    /// Returns the overlay address of a peer, if the interface is up and has an address of that
+    /// family.
     pub(super) fn overlay_address(&self, peer: &PeerStatus) -> Option<IpAddr> {
         let interface = &self.status.as_ref().ok().filter(|it| it.interface.attached)?.interface;
         let (config, peer) = self.configured(peer)?;

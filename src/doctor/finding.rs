@@ -132,7 +132,8 @@ pub(crate) struct Entry {
 /// One check as it is printed. Scripts read the field names in `doctor --json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// `this machine`, a peer, two other machines such as `machine2 and machine3`, or `Alertmanager`.
+    /// `this machine`, a peer, two other machines such as `machine2 and machine3`, or
+    /// `Alertmanager`.
     pub about: String,
     pub result: Outcome,
     /// What was observed.

@@ -95,7 +95,8 @@ impl Sources<'_> {
     }
 }
 
-/// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings that repeat them.
+/// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings
+/// that repeat them.
 fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<Warning> {
     let found = find_conflicts(config, daemon.as_ref().map(|daemon| &daemon.state));
     if let Some(Daemon { state, .. }) = daemon {

@@ -1,4 +1,5 @@
-//! Checks of this machine: hushwire itself, its configuration, keys, interface and firewall table, and the clock.
+//! Checks of this machine: hushwire itself, its configuration, keys, interface and firewall table,
+//! and the clock.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -183,7 +184,8 @@ fn check_version(status: &Status) -> Check {
     }
 }
 
-/// Checks that the file is valid and loaded. Returns `None` if another failure says why it is not loaded.
+/// Checks that the file is valid and loaded. Returns `None` if another failure says why it is not
+/// loaded.
 fn check_file(
     facts: &Facts,
     status: &Status,

@@ -78,8 +78,8 @@ impl Manager {
         }
     }
 
-    /// Returns the rule that lets the interface's packets pass. Without a port, it opens the whole interface, which is
-    /// safe only if `[filter]` lets nothing else through.
+    /// Returns the rule that lets the interface's packets pass. Without a port, it opens the whole
+    /// interface, which is safe only if `[filter]` lets nothing else through.
     fn rule(&self, direction: Direction, interface: &str, port: Option<u16>) -> Rule {
         let is_in = direction == Direction::In;
         match self {

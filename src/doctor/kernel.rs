@@ -1,4 +1,5 @@
-//! The counters of packets that this machine drops itself, so that its drops are not blamed on a peer.
+//! The counters of packets that this machine drops itself, so that its drops are not blamed on a
+//! peer.
 //!
 //! Most counters cover the whole machine, not just hushwire. So a counter is evidence only if it
 //! rises while a peer's datagrams are missing.
@@ -109,7 +110,8 @@ impl DropCounters {
         Self { time: Instant::now(), values }
     }
 
-    /// Returns a failure for each kind of drop that has increased since this snapshot, and may affect the `affected` peers.
+    /// Returns a failure for each kind of drop that has increased since this snapshot, and may
+    /// affect the `affected` peers.
     pub(super) fn explain(&self, status: &Status, affected: &[&PeerStatus]) -> Vec<Check> {
         if affected.is_empty() {
             return Vec::new();
@@ -164,7 +166,8 @@ fn udp_port(status: &Status) -> u16 {
     status.interface.other_port.unwrap_or(status.interface.listen_port)
 }
 
-/// Returns the datagrams that the kernel has dropped at hushwire's UDP sockets, mostly for a full receive buffer.
+/// Returns the datagrams that the kernel has dropped at hushwire's UDP sockets, mostly for a full
+/// receive buffer.
 fn socket_drops(status: &Status) -> u64 {
     let port = format!(":{:04X}", udp_port(status));
     let drops = |line: &str| {
@@ -175,12 +178,14 @@ fn socket_drops(status: &Status) -> u64 {
     ["udp", "udp6"].map(read_net).concat().lines().filter_map(drops).sum()
 }
 
-/// Returns a file of `/proc/net`. It is empty if the kernel lacks the feature, such as IPv6 or IPsec.
+/// Returns a file of `/proc/net`. It is empty if the kernel lacks the feature, such as IPv6 or
+/// IPsec.
 pub(super) fn read_net(file: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default()
 }
 
-/// Parses both formats of `/proc/net`: a line of names and a line of values with the same prefix, or `name value`.
+/// Parses both formats of `/proc/net`: a line of names and a line of values with the same prefix,
+/// or `name value`.
 fn parse_named(text: &str) -> BTreeMap<String, u64> {
     let mut values = BTreeMap::new();
     let mut lines = text.lines();
@@ -206,7 +211,8 @@ fn parse_named(text: &str) -> BTreeMap<String, u64> {
     values
 }
 
-/// Sums the column `drop` of `/proc/net/stat/nf_conntrack`, which has a line of hexadecimal numbers for each CPU.
+/// Sums the column `drop` of `/proc/net/stat/nf_conntrack`, which has a line of hexadecimal numbers
+/// for each CPU.
 fn conntrack_drops(table: &str) -> u64 {
     let mut rows = table.lines().map(str::split_whitespace);
     let column = rows.next().and_then(|mut names| names.position(|it| it == "drop"));

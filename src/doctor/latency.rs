@@ -15,7 +15,8 @@ use crate::cause::{Cause, Context};
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns a failure if round trips to one of the `members` take longer than a probe of Alertmanager waits.
+/// Returns a failure if round trips to one of the `members` take longer than a probe of
+/// Alertmanager waits.
 pub(super) fn check(
     facts: &Facts,
     netns: &OverlayNetns,
@@ -51,8 +52,8 @@ pub(super) fn check(
     Some(failure.with_fix(format!("start all Alertmanagers with {needed}")))
 }
 
-/// Measures the round trip again if `first` exceeds the limit, because a busy machine can be slow for a moment.
-/// Returns the smaller value if both exceed the limit, and otherwise `None`.
+/// Measures the round trip again if `first` exceeds the limit, because a busy machine can be slow
+/// for a moment. Returns the smaller value if both exceed the limit, and otherwise `None`.
 fn confirm_above(
     limit: Duration,
     first: Duration,

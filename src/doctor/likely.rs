@@ -109,7 +109,8 @@ fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     ))
 }
 
-/// Returns the interfaces of the default routes in `/proc/net/route`, which lists the preferred one first.
+/// Returns the interfaces of the default routes in `/proc/net/route`, which lists the preferred one
+/// first.
 fn default_interfaces(routes: &str) -> Vec<String> {
     let interface = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [interface, _, _, _, _, _, _, "00000000", ..] => Some(interface.to_owned()),

@@ -133,7 +133,8 @@ impl LocalMember<'_> {
     }
 }
 
-/// Returns the name of the machine that has an overlay address; `None` if the configuration has no such machine.
+/// Returns the name of the machine that has an overlay address; `None` if the configuration has no
+/// such machine.
 fn machine_at(config: &Config, ip: IpAddr) -> Option<String> {
     match config.peers.iter().find(|peer| peer.allowed_ips.iter().any(|net| net.contains(&ip))) {
         Some(peer) => Some(peer.name.clone().unwrap_or_else(|| ip.to_string())),

@@ -1,9 +1,12 @@
-//! The checks of `hushwire doctor`, which finds out why gossip fails. They change nothing, and take a few seconds.
+//! The checks of `hushwire doctor`, which finds out why gossip fails. They change nothing, and take
+//! a few seconds.
 //!
-//! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need active probes or
-//! another process. It states what it observed, names a cause only with evidence, and passes only what it has checked.
+//! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need
+//! active probes or another process. It states what it observed, names a cause only with evidence,
+//! and passes only what it has checked.
 //!
-//! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is explained already.
+//! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is
+//! explained already.
 
 mod alertmanager;
 mod cluster_view;
@@ -96,7 +99,8 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
 }
 
-/// Gathers the facts, and runs all checks. `pod` is the Kubernetes pod of this process, if there is one.
+/// Gathers the facts, and runs all checks. `pod` is the Kubernetes pod of this process, if there is
+/// one.
 ///
 /// # Errors
 /// This user may not query the running hushwire.
@@ -127,7 +131,8 @@ pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>
     Ok(checks.into_iter().map(entry).collect())
 }
 
-/// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of `facts.config`.
+/// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of
+/// `facts.config`.
 ///
 /// `running` is the daemon's full state, of which `facts.status` and `facts.cluster` are subsets.
 pub(crate) fn run_checks(

@@ -1,4 +1,5 @@
-//! Finds what makes a complete cluster page twice or late: Alertmanager's configuration, its receivers and its alerts.
+//! Finds what makes a complete cluster page twice or late: Alertmanager's configuration, its
+//! receivers and its alerts.
 //!
 //! hushwire cannot prevent any of these, and the operator may intend them. So they are warnings.
 

@@ -1,6 +1,8 @@
-//! Checks of each peer through its tunnel: pings of two sizes, a connection to its gossip port, and lost datagrams.
+//! Checks of each peer through its tunnel: pings of two sizes, a connection to its gossip port, and
+//! lost datagrams.
 //!
-//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link may drop any of them.
+//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link may drop
+//! any of them.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -63,7 +65,8 @@ impl<'a> PeerResult<'a> {
         }
     }
 
-    /// Returns the result for a silent peer, with a failure for each path whose silence is explained.
+    /// Returns the result for a silent peer, with a failure for each path whose silence is
+    /// explained.
     fn silent(peer: &'a PeerStatus, paths: Vec<Option<Check>>) -> Self {
         let is_explained = paths.iter().all(Option::is_some);
         let result = Self::new(peer, paths.into_iter().flatten().collect());
@@ -172,7 +175,8 @@ impl Prober<'_> {
         self.status.symptom(peer).map(|symptom| symptom.cause)
     }
 
-    /// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it carries.
+    /// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it
+    /// carries.
     fn carries_packets(&self, peer: &PeerStatus) -> bool {
         peer.up && matches!(self.cause(peer), None | Some(Cause::ConnectionsUnanswered))
     }
@@ -343,7 +347,8 @@ impl Prober<'_> {
         Some(detail)
     }
 
-    /// Returns what the pings show about the largest gossip datagram, and the pings that are missing.
+    /// Returns what the pings show about the largest gossip datagram, and the pings that are
+    /// missing.
     fn check_pings(&self, peer: &PeerStatus, replies: Option<&Replies>) -> Vec<Check> {
         let skipped = |reason: &str| vec![Check::skipped(format!("size not checked: {reason}"))];
         let replies = match replies {

@@ -17,7 +17,8 @@ const INTERVAL: Duration = Duration::from_millis(30);
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The minimum number of round trips for a median.
 const MIN_SAMPLES: usize = 3;
-/// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with its UDP header.
+/// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with
+/// its UDP header.
 const SMALL: usize = 64;
 const LARGE: usize = 8 + 1405;
 
@@ -129,7 +130,8 @@ impl Socket {
         Ok(Self { socket: socket.into(), is_ipv4, token: fastrand::u16(..).to_be_bytes() })
     }
 
-    /// Sends an echo request of `length` bytes. An error, such as a missing route, counts as no reply.
+    /// Sends an echo request of `length` bytes. An error, such as a missing route, counts as no
+    /// reply.
     fn send(&self, to: IpAddr, length: usize, sequence: u16) {
         // The token and its complement cancel out, so the IPv4 checksum depends only on the
         // sequence number. For ICMPv6, the kernel computes the checksum.

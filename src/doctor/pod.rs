@@ -49,7 +49,8 @@ fn mesh_exclusions(port: u16) -> String {
     format!("add the port to your mesh's annotations in the pod template:{lines}")
 }
 
-/// Returns the advice and the arguments of kubectl. `is_here` is false for a cause on another machine.
+/// Returns the advice and the arguments of kubectl. `is_here` is false for a cause on another
+/// machine.
 fn fix(kind: PodFix, is_here: bool, pod: &str) -> Option<(&'static str, String)> {
     let check = format!("exec {pod} -c hushwire -- /hushwire check");
     Some(match kind {

@@ -1,4 +1,5 @@
-//! Finds the step or line of the Docker guide that was left out. The other checks then omit its symptoms.
+//! Finds the step or line of the Docker guide that was left out. The other checks then omit its
+//! symptoms.
 //!
 //! It reads the definitions of containers from Docker, and sends no request to a container.
 
@@ -44,7 +45,8 @@ pub(super) struct Recipe {
 }
 
 impl Recipe {
-    /// Inspects the service and the containers. `is_missing` says that the interface or the member's gossip port is missing.
+    /// Inspects the service and the containers. `is_missing` says that the interface or the
+    /// member's gossip port is missing.
     pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Self {
         let Some(config) = &facts.config else { return Self::default() };
         let mut recipe = Self { drop_in: check_drop_in(facts, config), ..Self::default() };
@@ -186,7 +188,8 @@ struct Setup<'a> {
 }
 
 impl<'a> Setup<'a> {
-    /// Returns `None` if this machine does not follow the Docker guide, or Docker's answer is ambiguous.
+    /// Returns `None` if this machine does not follow the Docker guide, or Docker's answer is
+    /// ambiguous.
     fn new(
         facts: &Facts,
         config: &'a Config,
@@ -269,7 +272,8 @@ impl<'a> Setup<'a> {
         Some(failure(&message, fix + &running.unwrap_or_default()))
     }
 
-    /// Names the running containers if the selected one is missing. They may be another team's, so it is only a hint.
+    /// Names the running containers if the selected one is missing. They may be another team's, so
+    /// it is only a hint.
     fn candidates(&self) -> Option<String> {
         let running = container::name_running(self.all)?;
         let is_selected_running = self.selected.as_ref().is_some_and(|it| it.should_run());

@@ -1,4 +1,5 @@
-//! Waits for tunnels and Alertmanagers that are starting, so that the checks do not take a start for a failure.
+//! Waits for tunnels and Alertmanagers that are starting, so that the checks do not take a start
+//! for a failure.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -17,7 +18,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: f64 = 6.0;
 /// A limit on the polls, which ends the wait even if the clock is set back meanwhile.
 const MAX_POLLS: usize = 24;
-/// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its start before that.
+/// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its
+/// start before that.
 const JOIN_TIME: Duration = Duration::from_secs(2);
 
 /// The state of the running hushwire.
@@ -71,7 +73,8 @@ fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
     is_current && cluster.is_none_or(Cluster::is_settled) && !status.peers.iter().any(is_connecting)
 }
 
-/// Runs the checks, and once more after a wait if a starting Alertmanager would explain all failures.
+/// Runs the checks, and once more after a wait if a starting Alertmanager would explain all
+/// failures.
 ///
 /// # Errors
 /// Those of `examine`.

@@ -1,4 +1,5 @@
-//! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks `strict`.
+//! Finds members of the cluster outside the overlay, to which the others send plaintext, and checks
+//! `strict`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -121,7 +122,8 @@ pub(super) fn find(
 impl Survey {
     /// Queries the `members` that the local Alertmanager does not list.
     ///
-    /// A stray member still answers on its overlay address, also when `strict` keeps it out of the local list.
+    /// A stray member still answers on its overlay address, also when `strict` keeps it out of the
+    /// local list.
     fn take(
         facts: &Facts,
         mut members: Vec<Member>,
@@ -228,7 +230,8 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
     Check::diagnosed(Cause::StrayMember, message, fix)
 }
 
-/// Returns what the installed rules do to the gossip between this machine's Alertmanager and a member outside.
+/// Returns what the installed rules do to the gossip between this machine's Alertmanager and a
+/// member outside.
 fn effect_of_strict(
     facts: &Facts,
     netns: &OverlayNetns,
@@ -305,7 +308,8 @@ pub(super) fn check_strict(
     }
 }
 
-/// Returns true if every machine reports a version that accepts `strict`. Versions before 0.3 send no report.
+/// Returns true if every machine reports a version that accepts `strict`. Versions before 0.3 send
+/// no report.
 fn all_accept_strict(facts: &Facts) -> bool {
     facts.cluster.as_ref().is_some_and(|cluster| {
         let mut reports = cluster.machines.iter().map(|machine| machine.report.as_ref());

@@ -4,7 +4,8 @@ use crate::alertmanager::observe::discover;
 use crate::alertmanager::observe::supervised::Supervisor;
 use crate::sys::platform;
 
-/// Returns how to apply a setting such as `net.ipv4.ip_forward=1` in the network namespace of this process.
+/// Returns how to apply a setting such as `net.ipv4.ip_forward=1` in the network namespace of this
+/// process.
 pub(crate) fn advice(setting: &str) -> String {
     if discover::is_in_sidecar() || (platform::is_in_container() && Supervisor::is_any_here()) {
         format!(

@@ -1,4 +1,5 @@
-//! Notes what Alertmanager's cluster timers cost: duplicates with its defaults, and traffic with a large state.
+//! Notes what Alertmanager's cluster timers cost: duplicates with its defaults, and traffic with a
+//! large state.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -43,7 +44,8 @@ pub(super) fn check(
     };
     // A state that cannot be measured gets no note.
     let size = netns.inside(measure).unwrap_or_default();
-    // In each interval, a member starts one exchange and on average answers one. Each carries its whole state.
+    // In each interval, a member starts one exchange and on average answers one. Each carries its
+    // whole state.
     let traffic = 2.0 * size as f64 / interval;
     if traffic.is_finite() && traffic > TRAFFIC_THRESHOLD {
         let message = format!(

@@ -1,4 +1,5 @@
-//! Reports the containers that the Docker guides of 0.6 and 0.7 have left with a bad `--volumes-from`.
+//! Reports the containers that the Docker guides of 0.6 and 0.7 have left with a bad
+//! `--volumes-from`.
 
 use super::finding::Check;
 use crate::alertmanager::container::Inspected;

@@ -66,13 +66,15 @@ pub(super) fn known<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     Ok(T::deserialize(Value::deserialize(deserializer)?).ok())
 }
 
-/// Returns true if a tunnel is down only because its first handshake has had no time to complete or fail.
+/// Returns true if a tunnel is down only because its first handshake has had no time to complete or
+/// fail.
 pub(crate) fn is_connecting(down_for: Option<f64>, trouble: Option<Trouble>) -> bool {
     trouble.is_none() && down_for.is_some_and(|seconds| seconds < CONNECT_TIMEOUT)
 }
 
 impl Cluster {
-    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end finds it up.
+    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end finds
+    /// it up.
     pub(crate) fn is_settled(&self) -> bool {
         let is_up = |view: &PeerReport| view.down_for.is_none();
         let is_changing = |one: &Machine, other: &Machine| {
@@ -124,7 +126,8 @@ impl Machine {
         self.name.as_deref().unwrap_or(&self.public_key)
     }
 
-    /// Returns what this machine reports about another one. None if it has no report, or does not know that machine.
+    /// Returns what this machine reports about another one. None if it has no report, or does not
+    /// know that machine.
     pub fn view_of(&self, other: &Machine) -> Option<&PeerReport> {
         self.report.as_ref()?.peers.iter().find(|peer| peer.public_key == other.public_key)
     }
@@ -142,7 +145,8 @@ impl Machine {
 pub(crate) mod tests {
     use super::*;
 
-    /// Returns a cluster in which all machines reach each other. The name of each is its key as well.
+    /// Returns a cluster in which all machines reach each other. The name of each is its key as
+    /// well.
     pub(crate) fn healthy(names: &[String]) -> Cluster {
         let peer =
             |key: &String| PeerReport { public_key: key.clone(), down_for: None, trouble: None };

@@ -1,7 +1,7 @@
 //! Correlates the reports of both ends of each tunnel, so that every machine names the same cause.
 //!
-//! A report says what one machine observes. A diagnosis is the same from whichever side it was observed, and belongs to
-//! the machine that needs the fix.
+//! A report says what one machine observes. A diagnosis is the same from whichever side it was
+//! observed, and belongs to the machine that needs the fix.
 
 use std::collections::BTreeSet;
 
@@ -135,7 +135,8 @@ pub(crate) fn witness<'a>(
     candidates.filter_map(|at| machines.get(at)).find(|machine| receives(machine))
 }
 
-/// Returns the cause of the highest rank that either end of a tunnel has observed, other than silence.
+/// Returns the cause of the highest rank that either end of a tunnel has observed, other than
+/// silence.
 fn identify(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
     let both = [observed(cluster, other, one), observed(cluster, one, other)];
     if let Some(highest) = both.into_iter().flatten().max_by_key(|found| found.kind.rank()) {
@@ -146,7 +147,8 @@ fn identify(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosi
     (first.lacks(second) || second.lacks(first)).then(|| different_file(cluster, one, other))
 }
 
-/// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the peer refutes it.
+/// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the
+/// peer refutes it.
 fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
     let observation = Observation::from(cluster.symptom(here, there)?);
@@ -249,7 +251,8 @@ fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diag
     }
 }
 
-/// Returns the diagnosis for two machines with different files. The file that fewer machines have is taken as wrong.
+/// Returns the diagnosis for two machines with different files. The file that fewer machines have
+/// is taken as wrong.
 fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
     let hash = |index| config_hash(cluster, index);
     let count = |index| (0..cluster.machines.len()).filter(|it| hash(*it) == hash(index)).count();
@@ -291,7 +294,8 @@ mod tests {
     use crate::health::cluster::tests::{numbered, say};
     use crate::tunnel::{KEY_LEN, PublicKey, Trouble};
 
-    /// Returns what one machine knows: its own view, and the reports that reach it directly or through another machine.
+    /// Returns what one machine knows: its own view, and the reports that reach it directly or
+    /// through another machine.
     fn seen_from(truth: &Cluster, own: usize) -> Cluster {
         let machine = |index: usize| &truth.machines[index];
         let passes = |one: usize, other: usize| {

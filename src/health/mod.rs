@@ -1,4 +1,5 @@
-//! The health of the overlay as plain data: the status of this machine, the view of the cluster, diagnoses and outages.
+//! The health of the overlay as plain data: the status of this machine, the view of the cluster,
+//! diagnoses and outages.
 
 pub mod cluster;
 pub mod correlate;

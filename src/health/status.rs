@@ -17,7 +17,8 @@ use crate::sys::sandbox::Rights;
 use crate::text::wrap::duration;
 use crate::tunnel::{Counters, SessionState, Symptom, Tcp, Trouble};
 
-/// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside the overlay.
+/// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside
+/// the overlay.
 pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
 pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
@@ -112,7 +113,8 @@ pub struct ConfigurationStatus {
     /// Why the configuration in use was not saved as the last good copy, to which a start falls
     /// back if the file is invalid. `None` if it was saved.
     pub unsaved: Option<String>,
-    /// The warnings in words, such as addresses, names and ports of the configuration that other processes use.
+    /// The warnings in words, such as addresses, names and ports of the configuration that other
+    /// processes use.
     #[serde(default)]
     pub conflicts: Vec<String>,
     /// The time at which the configuration in use was loaded.
@@ -169,7 +171,8 @@ pub struct PeerStatus {
     pub round_trip_seconds: Option<f64>,
     /// The time of the last authenticated datagram of the peer.
     pub last_heard: Option<f64>,
-    /// True for each direction in which datagrams use a TCP connection, because UDP is dropped on the path.
+    /// True for each direction in which datagrams use a TCP connection, because UDP is dropped on
+    /// the path.
     #[serde(flatten)]
     pub tcp: Tcp,
     #[serde(flatten)]

@@ -4,8 +4,8 @@
 //! request. A request must be padded to the length of its response, so responses are kept short:
 //! they name each peer by a prefix of its key.
 //!
-//! At an MTU of 1420, a report holds 130 peers that are up, or 35 in trouble. It omits the others, and their state is
-//! shown as unknown.
+//! At an MTU of 1420, a report holds 130 peers that are up, or 35 in trouble. It omits the others,
+//! and their state is shown as unknown.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -34,7 +34,8 @@ const PEER_LEN: usize = 34;
 pub enum Request {
     /// Requests the [`Report`].
     Report,
-    /// Requests the [outages](super::outages::record) between two times, in seconds before the present.
+    /// Requests the [outages](super::outages::record) between two times, in seconds before the
+    /// present.
     Outages(u64, u64),
 }
 
@@ -54,7 +55,8 @@ impl Request {
 pub(crate) struct FullReport {
     pub(crate) report: Report,
     pub(crate) symptoms: Symptoms,
-    /// True if the machine's Alertmanager has its gossip port outside the overlay. Versions before 0.8 do not report that.
+    /// True if the machine's Alertmanager has its gossip port outside the overlay. Versions before
+    /// 0.8 do not report that.
     pub(crate) is_outside: bool,
 }
 

@@ -11,7 +11,8 @@ use super::ip::Ecn;
 pub struct Endpoint {
     /// The peer's address and port.
     pub address: SocketAddr,
-    /// The source address for datagrams to the peer, if it is known: the "sticky source" of kernel WireGuard.
+    /// The source address for datagrams to the peer, if it is known: the "sticky source" of kernel
+    /// WireGuard.
     pub source: Option<Source>,
     /// The TCP connection that carries the datagrams. `None` means UDP.
     pub stream: Option<Stream>,

@@ -3,7 +3,8 @@
 use super::ip::{self, ICMP, ICMPV6};
 use super::tcp::Segment;
 
-/// The headers of "host unreachable" (RFC 792) and of "address unreachable" (RFC 4443 section 3.1), without checksums.
+/// The headers of "host unreachable" (RFC 792) and of "address unreachable" (RFC 4443 section 3.1),
+/// without checksums.
 const UNREACHABLE: [u8; 8] = [3, 1, 0, 0, 0, 0, 0, 0];
 const UNREACHABLE_V6: [u8; 8] = [1, 3, 0, 0, 0, 0, 0, 0];
 

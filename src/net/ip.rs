@@ -1,6 +1,7 @@
 //! Headers of the IP packets in the tunnel.
 //!
-//! The headers of each packet are read once, into [`Headers`], for routing, gossip, offload and ECN.
+//! The headers of each packet are read once, into [`Headers`], for routing, gossip, offload and
+//! ECN.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -179,8 +180,8 @@ impl Ecn {
         }
     }
 
-    /// Returns the ECN bits of a packet after decapsulation; `outer` are those of the datagram (RFC 6040 section
-    /// 4.2, figure 4).
+    /// Returns the ECN bits of a packet after decapsulation; `outer` are those of the datagram (RFC
+    /// 6040 section 4.2, figure 4).
     ///
     /// The RFC drops a `Not-ECT` packet that arrives in a datagram marked `CE`. But some paths mark
     /// every datagram, so no gossip would pass. We deliver the packet, as kernel WireGuard does
@@ -216,7 +217,8 @@ impl Ecn {
     }
 }
 
-/// Returns the IP packet with a TCP segment, UDP datagram or ICMP message, and fills in its checksum.
+/// Returns the IP packet with a TCP segment, UDP datagram or ICMP message, and fills in its
+/// checksum.
 ///
 /// Returns `None` if the addresses are of different families.
 pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {

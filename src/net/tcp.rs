@@ -42,7 +42,8 @@ impl Segment {
         })
     }
 
-    /// Returns the reset that refuses this SYN, or aborts the handshake of a SYN-ACK (RFC 9293 section 3.5.2).
+    /// Returns the reset that refuses this SYN, or aborts the handshake of a SYN-ACK (RFC 9293
+    /// section 3.5.2).
     pub(crate) fn reset(&self) -> Self {
         let (from, to) = (self.to, self.from);
         if self.flags & ACK != 0 {

@@ -1,5 +1,5 @@
-//! The virtio header, which precedes each packet of a TUN with `IFF_VNET_HDR` (`struct virtio_net_hdr` in
-//! include/uapi/linux/virtio_net.h).
+//! The virtio header, which precedes each packet of a TUN with `IFF_VNET_HDR`
+//! (`struct virtio_net_hdr` in include/uapi/linux/virtio_net.h).
 //!
 //! This file only reads and writes it. [`super::offload`] checks it against the packet.
 

@@ -61,7 +61,8 @@ pub fn name_conflict(interface: &str) -> Option<Error> {
     Some(Error::Busy { interface: name, owner: Some(owner) })
 }
 
-/// Creates a TUN for other tools to configure: down, and without addresses. An existing TUN keeps its state.
+/// Creates a TUN for other tools to configure: down, and without addresses. An existing TUN keeps
+/// its state.
 ///
 /// # Errors
 /// [`Error`].

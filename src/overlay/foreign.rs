@@ -37,7 +37,8 @@ pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, S
         .collect()
 }
 
-/// Like [`addresses_of_others`], limited to some subnets. This stays cheap on a host with many interfaces.
+/// Like [`addresses_of_others`], limited to some subnets. This stays cheap on a host with many
+/// interfaces.
 pub(crate) fn addresses_of_others_in(
     networks: &[IpNet],
     is_own: impl Fn(&str, u32) -> bool,
@@ -68,7 +69,8 @@ pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
     owners.find(|(_, its, _)| !is_in(*its, overlay)).map(|(name, _, address)| (address, name))
 }
 
-/// Returns true if an interface other than the overlay's has a carrier and an address that is not link-local.
+/// Returns true if an interface other than the overlay's has a carrier and an address that is not
+/// link-local.
 pub fn have_network(overlay: &[String]) -> bool {
     let Ok(kernel) = Netlink::route() else { return true };
     let is_given = |address: &IpNet| match address.addr() {

@@ -29,7 +29,8 @@ const WITHOUT_IPSEC: [u16; 2] = [15, 16];
 /// longer.
 const QUEUE: u32 = 4096;
 
-/// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with one system call.
+/// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with
+/// one system call.
 const MAX_SEGMENTS: u32 = 44;
 
 /// A route, with every field that the kernel compares on deletion.
@@ -42,7 +43,8 @@ struct Route {
     table: u32,
     network: Vec<u8>,
     metric: u32,
-    /// The nexthop object (`ip nexthop`) that names the interface; `None` if the route names it directly.
+    /// The nexthop object (`ip nexthop`) that names the interface; `None` if the route names it
+    /// directly.
     nexthop: Option<u32>,
 }
 
@@ -139,7 +141,8 @@ impl<'k> Interface<'k> {
             .map_err(|error| self.refused("put it into its group", error))
     }
 
-    /// Returns true if the interface is up and has these routes. Without an IPv6 address, it needs no IPv6 route.
+    /// Returns true if the interface is up and has these routes. Without an IPv6 address, it needs
+    /// no IPv6 route.
     pub fn is_up_with(&self, routes: &BTreeSet<IpNet>) -> Result<bool, Error> {
         let present = self.routes(libc::RT_TABLE_MAIN.into());
         let present = present.map_err(|error| self.refused("list its routes", error))?;
@@ -171,8 +174,8 @@ impl<'k> Interface<'k> {
 
     /// Changes settings, addresses, routes and routing rules that differ from `overlay`.
     ///
-    /// Returns true if this deleted an address. The kernel may have deleted other addresses and routes with it, so
-    /// read the interface again.
+    /// Returns true if this deleted an address. The kernel may have deleted other addresses and
+    /// routes with it, so read the interface again.
     pub fn correct(&self, overlay: &Overlay) -> Result<bool, Error> {
         self.correct_settings(overlay)?;
         if !self.is_up() {
@@ -231,7 +234,8 @@ impl<'k> Interface<'k> {
         }
     }
 
-    /// Returns the routes of an overlay, each with its prefix, and corrects the policy rules that select them.
+    /// Returns the routes of an overlay, each with its prefix, and corrects the policy rules that
+    /// select them.
     fn wanted_routes(&self, overlay: &Overlay) -> Result<BTreeMap<Route, IpNet>, Error> {
         let main = libc::RT_TABLE_MAIN.into();
         let mut wanted: BTreeMap<_, _> =
@@ -259,7 +263,8 @@ impl<'k> Interface<'k> {
         self.prepare(overlay.mtu)
     }
 
-    /// Exempts the interface's IPv4 packets from IPsec policies. A VPN's policy can cover overlay addresses.
+    /// Exempts the interface's IPv4 packets from IPsec policies. A VPN's policy can cover overlay
+    /// addresses.
     fn turn_ipsec_off(&self) -> io::Result<()> {
         let inet = libc::AF_INET as u16;
         let present = value(&self.attributes, libc::IFLA_AF_SPEC)
@@ -322,7 +327,8 @@ impl<'k> Interface<'k> {
         self.change(&message(libc::RTM_SETLINK, 0, &[&header, attribute]))
     }
 
-    /// Returns the routes of a table through the interface, but not those that the kernel adds for its addresses.
+    /// Returns the routes of a table through the interface, but not those that the kernel adds for
+    /// its addresses.
     fn routes(&self, table: u32) -> io::Result<BTreeSet<Route>> {
         let header = [0, 0, 0, 0, 0, 0, 0, libc::RTN_UNICAST, 0, 0, 0, 0];
         let through = attribute(libc::RTA_OIF, &self.index);
@@ -364,7 +370,8 @@ impl<'k> Interface<'k> {
         let message = self.address_message(libc::RTM_NEWADDR, new);
         match self.change(&message) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                // The address exists with another prefix length or peer address, and can only be replaced.
+                // The address exists with another prefix length or peer address, and can only be
+                // replaced.
                 let is_same = |old: &&Address| old.net.addr() == new.net.addr();
                 self.addresses
                     .iter()
@@ -412,7 +419,8 @@ fn route(network: &IpNet, table: u32) -> Route {
     Route { header, table, network: octets(network.network()), metric, nexthop: None }
 }
 
-/// Returns the addresses of one interface, or of all with index 0, each with the index of its interface.
+/// Returns the addresses of one interface, or of all with index 0, each with the index of its
+/// interface.
 fn addresses(kernel: &Netlink, index: [u8; 4]) -> io::Result<Vec<([u8; 4], Address)>> {
     let list = message(libc::RTM_GETADDR, libc::NLM_F_DUMP, &[&[0; 4], &index]);
     let read = |address: &Vec<u8>| {
@@ -440,7 +448,8 @@ fn is_without_ipv6(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EACCES | libc::EOPNOTSUPP | libc::EAFNOSUPPORT))
 }
 
-/// Returns name, group and addresses of all interfaces that are up, except loopback and dummy interfaces.
+/// Returns name, group and addresses of all interfaces that are up, except loopback and dummy
+/// interfaces.
 pub fn all(kernel: &Netlink) -> Vec<(String, u32, Vec<IpNet>)> {
     let mut by_interface = HashMap::<_, Vec<_>>::new();
     for (index, address) in addresses(kernel, [0; 4]).unwrap_or_default() {
@@ -455,9 +464,11 @@ pub fn all(kernel: &Netlink) -> Vec<(String, u32, Vec<IpNet>)> {
     links.unwrap_or_default().into_iter().filter_map(read).collect()
 }
 
-/// Returns the wanted addresses of interfaces that have all `flags`, each with the interface's name and group.
+/// Returns the wanted addresses of interfaces that have all `flags`, each with the interface's name
+/// and group.
 ///
-/// Unlike [`all`], this requests only the interfaces that it returns: a container host has hundreds, at 1.5 KB each.
+/// Unlike [`all`], this requests only the interfaces that it returns: a container host has
+/// hundreds, at 1.5 KB each.
 pub(super) fn with_address(
     kernel: &Netlink,
     flags: i32,
@@ -478,7 +489,8 @@ fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
     message(libc::RTM_GETLINK, flags, &[&[0; 4], &index, &[0; 8], &mask])
 }
 
-/// Returns name and group of an interface that has all `wanted` flags, and is neither loopback nor a dummy.
+/// Returns name and group of an interface that has all `wanted` flags, and is neither loopback nor
+/// a dummy.
 fn describe(link: &[u8], wanted: i32) -> Option<(String, u32)> {
     let attributes = link.get(16..)?;
     let flags = i32::from_ne_bytes(bytes_at(link, 8).ok()?);

@@ -1,8 +1,8 @@
 //! The overlay in the kernel: an interface with addresses and routes, and a firewall.
 //!
-//! [`Reconciler::apply`] compares the current state with the declared one and changes only the difference. The same
-//! call handles a first start, a reload, a deleted interface, a flushed firewall and a restarted container. It never
-//! touches another interface or firewall table.
+//! [`Reconciler::apply`] compares the current state with the declared one and changes only the
+//! difference. The same call handles a first start, a reload, a deleted interface, a flushed
+//! firewall and a restarted container. It never touches another interface or firewall table.
 
 mod device;
 mod error;
@@ -56,7 +56,8 @@ pub struct Overlay {
     pub addresses: BTreeSet<IpNet>,
     /// Overlay addresses of the peers.
     pub routes: BTreeSet<IpNet>,
-    /// Additional prefixes that are blocked outside the tunnel, although the overlay has no route to them.
+    /// Additional prefixes that are blocked outside the tunnel, although the overlay has no route
+    /// to them.
     pub closed: BTreeSet<IpNet>,
     /// Subnets behind this machine, to which it forwards packets from the overlay.
     pub behind: BTreeSet<IpNet>,
@@ -83,8 +84,8 @@ pub enum NetnsTarget {
     Own,
     /// The network namespace at this path.
     At(PathBuf),
-    /// A container that Docker is starting, with its namespace at this path. Docker moves the interface and adds
-    /// addresses and these routes; it fails if they already exist.
+    /// A container that Docker is starting, with its namespace at this path. Docker moves the
+    /// interface and adds addresses and these routes; it fails if they already exist.
     Docker { sandbox: PathBuf, routes: BTreeSet<IpNet> },
     /// The network namespace of a process, and the reason to report once it has exited.
     Of(PidFd, String),
@@ -104,7 +105,8 @@ pub enum NetnsTarget {
 pub enum State {
     /// The machine is as declared.
     Up,
-    /// Docker is starting a container with the interface. Until it has finished, only the firewall is installed.
+    /// Docker is starting a container with the interface. Until it has finished, only the firewall
+    /// is installed.
     WithDocker,
     /// No container needs the interface.
     NoContainer,

@@ -1,4 +1,5 @@
-//! Keeps an overlay as declared: compares the current state with it, and changes only the difference.
+//! Keeps an overlay as declared: compares the current state with it, and changes only the
+//! difference.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -33,7 +34,8 @@ pub struct Reconciler {
     place: NetnsTarget,
     tun: Option<Tun>,
     corrected: Vec<&'static str>,
-    /// True if the last [`Reconciler::apply`] reached the declared state, which has not changed since.
+    /// True if the last [`Reconciler::apply`] reached the declared state, which has not changed
+    /// since.
     is_settled: bool,
     /// True if the TUN has changed since the last [`Reconciler::has_new_tun`].
     is_new_tun: bool,
@@ -134,8 +136,8 @@ impl Reconciler {
         remove_firewall(&self.overlay.interface, &self.place);
     }
 
-    /// Deletes the routing rules and IPsec policies of the interface, which outlive it. Errors are ignored: without the
-    /// interface, they do nothing.
+    /// Deletes the routing rules and IPsec policies of the interface, which outlive it. Errors are
+    /// ignored: without the interface, they do nothing.
     pub fn remove_rules(&self) {
         let interface = Some(self.overlay.interface.as_str());
         let _ = self.in_its_namespace(|| policy_rules::remove(&Netlink::route()?, interface));
@@ -153,7 +155,8 @@ impl Reconciler {
         self.is_settled && self.own_firewall.is_settled() && is_settled_there
     }
 
-    /// Brings the machine to the declared state, as far as currently possible. The call is idempotent.
+    /// Brings the machine to the declared state, as far as currently possible. The call is
+    /// idempotent.
     pub fn apply(&mut self) -> State {
         self.corrected.clear();
         let state = self.correct().unwrap_or_else(State::Down);
@@ -187,8 +190,8 @@ impl Reconciler {
             if !self.correct_in(&target)? {
                 return Ok(State::Up);
             }
-            // An address was deleted. The firewall no longer needs to protect it, and the kernel may have deleted
-            // declared addresses and routes with it.
+            // An address was deleted. The firewall no longer needs to protect it, and the kernel
+            // may have deleted declared addresses and routes with it.
             self.renew_firewalls();
         }
         // Another program adds addresses as fast as hushwire deletes them. The next call continues.
@@ -240,8 +243,8 @@ impl Reconciler {
         ControlFlow::Break(State::Waiting(reason))
     }
 
-    /// Corrects the interface and the firewall in the interface's namespace. Returns true if this deleted an
-    /// address.
+    /// Corrects the interface and the firewall in the interface's namespace. Returns true if this
+    /// deleted an address.
     fn correct_in(&mut self, target: &Namespace) -> Result<bool, Error> {
         let Self { overlay, extra_routes, tun, firewall, corrected, .. } = self;
         let extended = (!extra_routes.is_empty())
@@ -288,7 +291,8 @@ impl Reconciler {
         })
     }
 
-    /// Returns true if Docker has finished: the interface is in the container's namespace, and up with these routes.
+    /// Returns true if Docker has finished: the interface is in the container's namespace, and up
+    /// with these routes.
     fn is_set_up_in(&self, namespace: &Namespace, routes: &BTreeSet<IpNet>) -> Result<bool, Error> {
         let is_up = || with_interface(self.tun.as_ref(), |interface| interface.is_up_with(routes));
         match inside(namespace, is_up) {
@@ -308,7 +312,8 @@ impl Reconciler {
         }
     }
 
-    /// Deletes the interface, if there is one. This frees its name even while a worker has the TUN open.
+    /// Deletes the interface, if there is one. This frees its name even while a worker has the TUN
+    /// open.
     fn discard_tun(&mut self) {
         self.remove_rules();
         let delete = || with_interface(self.tun.as_ref(), |interface| interface.delete());
@@ -355,7 +360,8 @@ impl Reconciler {
         self.read_firewall(Firewall::refused)
     }
 
-    /// Returns the number of datagrams that Alertmanager has addressed to members outside the overlay.
+    /// Returns the number of datagrams that Alertmanager has addressed to members outside the
+    /// overlay.
     pub(crate) fn strays(&self) -> u64 {
         self.read_firewall(Firewall::strays).unwrap_or_default()
     }

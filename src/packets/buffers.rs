@@ -1,7 +1,8 @@
 //! The buffers for packets from the TUN.
 //!
-//! musl's allocator returns large blocks to the kernel at once, so a new buffer costs system calls and page faults. A
-//! stream therefore reuses its buffers, and they are freed only when it has ended.
+//! musl's allocator returns large blocks to the kernel at once, so a new buffer costs system calls
+//! and page faults. A stream therefore reuses its buffers, and they are freed only when it has
+//! ended.
 
 use std::time::{Duration, Instant};
 

@@ -1,14 +1,16 @@
 //! The queue of large packets to seal.
 //!
-//! Sealing a large packet takes up to 60 µs, and a TCP stream may have hundreds in flight. So the packet loop
-//! reads all packets from the TUN, seals small ones at once, and large ones one or a few at a time. The order within a
-//! flow is kept.
+//! Sealing a large packet takes up to 60 µs, and a TCP stream may have hundreds in flight. So the
+//! packet loop reads all packets from the TUN, seals small ones at once, and large ones one or a
+//! few at a time. The order within a flow is kept.
 //!
-//! A TUN cannot apply backpressure, and a TCP stream fills any queue. So a stream whose packets wait for too long is told to
-//! slow down as a router would: by a congestion mark if it supports that, or by the loss of one segment.
+//! A TUN cannot apply backpressure, and a TCP stream fills any queue. So a stream whose packets
+//! wait for too long is told to slow down as a router would: by a congestion mark if it supports
+//! that, or by the loss of one segment.
 //!
-//! Linux 7.3 can apply backpressure to the senders of a TUN (`IFF_BACKPRESSURE`), but only while the TUN's own queue is
-//! full. Gossip would wait in that queue too, behind thousands of large packets.
+//! Linux 7.3 can apply backpressure to the senders of a TUN (`IFF_BACKPRESSURE`), but only while
+//! the TUN's own queue is full. Gossip would wait in that queue too, behind thousands of large
+//! packets.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -16,8 +18,9 @@ use std::time::{Duration, Instant};
 use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 
-/// The longest wait before a stream is told to slow down. This trades throughput for latency: with twice as much, a stream
-/// on two CPUs is about a tenth faster, but gossip waits a third longer behind it in the peer's socket.
+/// The longest wait before a stream is told to slow down. This trades throughput for latency: with
+/// twice as much, a stream on two CPUs is about a tenth faster, but gossip waits a third longer
+/// behind it in the peer's socket.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 /// How many bytes a stream may have in the queue without being told to slow down.
 ///

@@ -1,4 +1,5 @@
-//! The egress probe: tests whether gossip from this host reaches the tunnel, or an outbound firewall drops it.
+//! The egress probe: tests whether gossip from this host reaches the tunnel, or an outbound
+//! firewall drops it.
 //!
 //! A probe is needed because the packets that such a firewall drops never reach the interface, so
 //! the worker cannot see them.
@@ -15,7 +16,8 @@ use crate::tunnel::{Device, PublicKey};
 /// Interval of the probes.
 pub const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Sends a datagram to the gossip port of each member through this interface. The packet loop intercepts it.
+/// Sends a datagram to the gossip port of each member through this interface. The packet loop
+/// intercepts it.
 ///
 /// Also retransmits SYNs that the firewall of a peer has dropped.
 ///
@@ -63,7 +65,8 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
 
 /// Opens a nonblocking socket that is bound to the interface.
 ///
-/// This fails if the interface is in another namespace, and before Linux 5.7, which requires a capability for it.
+/// This fails if the interface is in another namespace, and before Linux 5.7, which requires a
+/// capability for it.
 fn open(any: IpAddr, interface: &str) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((any, 0))?;
     socket.set_nonblocking(true)?;

@@ -1,7 +1,7 @@
 //! The packet loop, through which every packet passes.
 //!
-//! One thread owns the TUN, the UDP sockets and the [`Device`]. The functions of [`PacketLoop`] are in the
-//! order in which a packet meets them:
+//! One thread owns the TUN, the UDP sockets and the [`Device`]. The functions of [`PacketLoop`] are
+//! in the order in which a packet meets them:
 //!
 //! ```text
 //! Alertmanager → TUN → read → seal_or_queue → (seal_bulk) → send → UDP → network
@@ -128,7 +128,8 @@ impl Commands {
 }
 
 impl Handle {
-    /// Runs a function on the device, between two packets. A result proves that the loop is running.
+    /// Runs a function on the device, between two packets. A result proves that the loop is
+    /// running.
     ///
     /// # Errors
     /// [`Ended`].
@@ -147,7 +148,8 @@ impl Handle {
         self.with(|device, now| device.snapshot(now)).await
     }
 
-    /// Runs a last function on the device, and stops the loop. Later packets stay in the TUN and the sockets.
+    /// Runs a last function on the device, and stops the loop. Later packets stay in the TUN and
+    /// the sockets.
     pub(crate) async fn finish<T: Send + 'static>(
         &self,
         run: impl FnOnce(&Device, Instant) -> T + Send + 'static,
@@ -317,7 +319,8 @@ impl PacketLoop {
             if let Some(idle) = &mut self.idle {
                 idle.look(now, &mut self.device);
             }
-            // `receive` has written its packets. Commands and the device itself may have queued others.
+            // `receive` has written its packets. Commands and the device itself may have queued
+            // others.
             self.write(now);
             self.send(now);
             self.buffers.free_if_idle(now);
@@ -416,8 +419,8 @@ impl PacketLoop {
 
     /// Sends the datagrams of the device, and reports its events.
     ///
-    /// A datagram is dropped if the socket's buffer is full, as on a full link. Waiting would delay all other
-    /// peers.
+    /// A datagram is dropped if the socket's buffer is full, as on a full link. Waiting would delay
+    /// all other peers.
     fn send(&mut self, now: Instant) {
         loop {
             let is_gossip = self.device.is_gossip_next();
@@ -448,8 +451,8 @@ impl PacketLoop {
 
     // From the peers to Alertmanager.
 
-    /// Receives datagrams from a socket, makes the device open them, and writes the packets. `is_alone` says that there was
-    /// no other work.
+    /// Receives datagrams from a socket, makes the device open them, and writes the packets.
+    /// `is_alone` says that there was no other work.
     fn receive(&mut self, now: Instant, socket: usize, is_alone: bool) {
         let mut bytes = 0;
         while bytes < RECEIVE_BUDGET {

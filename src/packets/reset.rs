@@ -1,4 +1,5 @@
-//! Resets TCP connections while the interface is missing or down, such as without Alertmanager's container.
+//! Resets TCP connections while the interface is missing or down, such as without Alertmanager's
+//! container.
 //!
 //! Peers would otherwise wait for a response, and mistake the silence for a firewall.
 

@@ -40,7 +40,8 @@ impl Timer {
         self.window.get_or_insert((now, 0)).1 += 1;
     }
 
-    /// Returns true if the loop sleeps most of the time, so that wakeups and system calls are its main cost.
+    /// Returns true if the loop sleeps most of the time, so that wakeups and system calls are its
+    /// main cost.
     pub(super) fn is_quiet(&self) -> bool {
         self.window.is_none_or(|(_, rounds)| rounds <= QUIET_ROUNDS)
     }

@@ -1,8 +1,8 @@
 //! `hushwire NAME`: a WireGuard device that `wg` and `ip` configure.
 //!
-//! It creates the TUN and the control socket, carries packets while the interface is up, and follows its MTU. It exits
-//! when the interface is deleted, the socket file is removed, or a signal arrives. It does not set addresses or routes,
-//! and does not bring the interface up.
+//! It creates the TUN and the control socket, carries packets while the interface is up, and
+//! follows its MTU. It exits when the interface is deleted, the socket file is removed, or a signal
+//! arrives. It does not set addresses or routes, and does not bring the interface up.
 
 use std::io;
 use std::os::fd::RawFd;
@@ -36,11 +36,12 @@ use crate::tunnel::{Device, Event};
 
 /// The initial MTU of every WireGuard interface, which fits a 1500-byte path over IPv6.
 const MTU: u16 = 1420;
-/// The poll interval for the interface and the control socket: the kernel sends no notifications from another network
-/// namespace.
+/// The poll interval for the interface and the control socket: the kernel sends no notifications
+/// from another network namespace.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Capabilities that `wg` and `ip` commands can need at any time: for a firewall mark and the buffers of new
-/// sockets, for a port below 1024, and to read an interface that was moved to another namespace.
+/// Capabilities that `wg` and `ip` commands can need at any time: for a firewall mark and the
+/// buffers of new sockets, for a port below 1024, and to read an interface that was moved to
+/// another namespace.
 const CAPABILITIES: CapabilitySet =
     CapabilitySet::NET_ADMIN.union(CapabilitySet::NET_BIND_SERVICE).union(CapabilitySet::SYS_ADMIN);
 
@@ -69,7 +70,8 @@ pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error
     })?;
     let name = tun.as_ref().map_or(options.name.as_str(), Tun::name).to_owned();
     block_on(async {
-        // Handle signals before creating the socket and the interface, so that an exit always removes them.
+        // Handle signals before creating the socket and the interface, so that an exit always
+        // removes them.
         let signals = Signals::listen()?;
         let (file, socket) = match socket {
             Some(socket) => (file_of(&socket), socket),
@@ -275,7 +277,8 @@ impl Bare {
             }
         }
         if let Some(port) = port.filter(|port| *port != self.port || self.udp.is_none()) {
-            // While the interface is down, the socket is closed again: this only checks that the port is free.
+            // While the interface is down, the socket is closed again: this only checks that the
+            // port is free.
             let udp = Udp::bind(port, fwmark)?;
             if self.is_up {
                 self.use_sockets(Some(udp)).await;
@@ -323,7 +326,8 @@ impl Bare {
                 self.use_sockets(Some(udp)).await;
                 info!(interface = self.name, "interface up");
             }
-            // As in wireguard-go, the interface stays up, and no packet passes until another port is set.
+            // As in wireguard-go, the interface stays up, and no packet passes until another port
+            // is set.
             Err(error) => {
                 error!(%error, interface = self.name, "interface up, but its port cannot be opened")
             }

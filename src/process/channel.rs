@@ -75,10 +75,11 @@ pub enum FromWorker {
 /// A message to the worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToWorker {
-    /// The first message. Its descriptors hold the configuration text, the peers' last endpoints and the changes of
-    /// `wg set`. No peer may use the revoked keys.
+    /// The first message. Its descriptors hold the configuration text, the peers' last endpoints
+    /// and the changes of `wg set`. No peer may use the revoked keys.
     Start { path: PathBuf, revoked: Revoked },
-    /// Tells the worker to start serving on these sockets, and how often to send [`FromWorker::Alive`], if at all.
+    /// Tells the worker to start serving on these sockets, and how often to send
+    /// [`FromWorker::Alive`], if at all.
     Serve { sockets: Vec<Socket>, heartbeat: Option<Duration> },
     /// The interface was recreated: this message carries its TUN.
     Tun,
@@ -107,11 +108,13 @@ pub enum ToWorker {
     /// The gossip port had no listener at this time of the monotonic clock. The parent repeats the
     /// message after each poll that finds the port closed.
     GossipPortClosed(Duration),
-    /// The response to [`FromWorker::Docker`]; an error says why the container cannot have the interface.
+    /// The response to [`FromWorker::Docker`]; an error says why the container cannot have the
+    /// interface.
     Docker(Result<(), String>),
     /// The response to [`FromWorker::Reload`] if the reload was refused.
     ReloadRefused(String),
-    /// The public keys that the next worker may have. This worker encrypts its buffered gossip for them.
+    /// The public keys that the next worker may have. This worker encrypts its buffered gossip for
+    /// them.
     Successor(Vec<PublicKey>),
     /// Stops the worker, because another one takes over.
     End,
@@ -191,12 +194,14 @@ impl Link {
         Ok(Self(readable(socket)?))
     }
 
-    /// Sends a message with descriptors. It fails instead of blocking on a process that does not read.
+    /// Sends a message with descriptors. It fails instead of blocking on a process that does not
+    /// read.
     pub fn send(&self, message: &impl Serialize, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
         fd_passing::send(self.0.get_ref(), &serde_json::to_vec(message)?, fds)
     }
 
-    /// Sends a message to the parent, and ignores errors: the worker's loop notices if the parent has exited.
+    /// Sends a message to the parent, and ignores errors: the worker's loop notices if the parent
+    /// has exited.
     pub(super) fn notify(&self, message: &FromWorker) {
         if let Err(error) = self.send(message, &[]) {
             tracing::debug!(%error, "cannot send a message to the parent");

@@ -1,12 +1,14 @@
-//! The clocks of the process: converts the device's instants into wall-clock times, which `wg` shows.
+//! The clocks of the process: converts the device's instants into wall-clock times, which `wg`
+//! shows.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// The smallest difference that counts as a step of the system clock. The two clocks drift apart by a few milliseconds
-/// an hour, and correcting that would keep changing the displayed time of a handshake.
+/// The smallest difference that counts as a step of the system clock. The two clocks drift apart by
+/// a few milliseconds an hour, and correcting that would keep changing the displayed time of a
+/// handshake.
 const CLOCK_CHANGE: Duration = Duration::from_millis(500);
 
 /// Converts instants to wall-clock times, relative to an anchor: one moment read from both clocks.

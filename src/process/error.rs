@@ -80,7 +80,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns true if the configuration file is invalid, or needs a capability that this process can never get.
+    /// Returns true if the configuration file is invalid, or needs a capability that this process
+    /// can never get.
     ///
     /// After any other error, the same file may work later.
     pub(crate) fn is_caused_by_file(&self) -> bool {

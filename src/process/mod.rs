@@ -1,9 +1,10 @@
 //! The processes of hushwire.
 //!
-//! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the [`worker`] has no
-//! capabilities, and reads keys and packets. They communicate over a [`channel`]. A bare device (`hushwire wg0`,
-//! [`bare`]) has one process. [`unit`](mod@unit) is the systemd service that runs them.
-//! Without systemd, the [`supervisor`] of `hushwire run` starts them together with Alertmanager.
+//! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the
+//! [`worker`] has no capabilities, and reads keys and packets. They communicate over a [`channel`].
+//! A bare device (`hushwire wg0`, [`bare`]) has one process. [`unit`](mod@unit) is the systemd
+//! service that runs them. Without systemd, the [`supervisor`] of `hushwire run` starts them
+//! together with Alertmanager.
 
 mod bare;
 mod channel;

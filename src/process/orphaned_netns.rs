@@ -34,7 +34,8 @@ pub(super) struct NetnsWatcher {
 impl NetnsWatcher {
     /// Subscribes to notifications. Must run inside a tokio runtime.
     pub(super) fn watch() -> Self {
-        // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive it.
+        // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive
+        // it.
         if platform::is_under_run() {
             return Self { monitor: None, known: BTreeMap::new(), lost: None };
         }

@@ -7,7 +7,8 @@
 //!          └ exit 0 or 1
 //! ```
 //!
-//! Threads do not survive a fork, so call [`fork`] before the first thread and the async runtime start.
+//! Threads do not survive a fork, so call [`fork`] before the first thread and the async runtime
+//! start.
 
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};
@@ -35,12 +36,13 @@ pub enum Fork {
 pub fn fork() -> io::Result<Fork> {
     refuse_threads()?;
     let (reader, writer) = io::pipe()?;
-    // SAFETY: this is the only thread (see above), so the child may run any code: no other thread held a
-    // lock at the time of the fork.
+    // SAFETY: this is the only thread (see above), so the child may run any code: no other thread
+    // held a lock at the time of the fork.
     match checked(unsafe { libc::fork() })? {
         0 => {
             drop(reader);
-            // SAFETY: setsid takes no argument. It fails only in a process group leader, which a child is not.
+            // SAFETY: setsid takes no argument. It fails only in a process group leader, which a
+            // child is not.
             unsafe { libc::setsid() };
             // A process keeps the file system of its working directory from being unmounted.
             let _ = std::env::set_current_dir("/");

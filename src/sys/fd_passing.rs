@@ -27,7 +27,8 @@ pub fn send(socket: impl AsFd, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Resu
     Ok(())
 }
 
-/// Receives a message of at most `max_len` bytes and its descriptors. An empty message means that the socket was closed.
+/// Receives a message of at most `max_len` bytes and its descriptors. An empty message means that
+/// the socket was closed.
 ///
 /// # Errors
 /// The error of recvmsg(2).

@@ -1,4 +1,5 @@
-//! Reads untrusted files and streams, which may be of any type, of any size, or endless. Writes files atomically.
+//! Reads untrusted files and streams, which may be of any type, of any size, or endless. Writes
+//! files atomically.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
@@ -10,7 +11,8 @@ use std::time::Duration;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zeroize::{Zeroize, Zeroizing};
 
-/// Maximum size of a file that hushwire reads. The configuration of 300 machines takes 60,000 bytes.
+/// Maximum size of a file that hushwire reads. The configuration of 300 machines takes 60,000
+/// bytes.
 pub const MAX_LEN: usize = 1 << 20;
 // The public name that this constant had in version 0.3.
 #[doc(hidden)]
@@ -55,7 +57,8 @@ pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Ve
     Ok(bytes)
 }
 
-/// Replaces a file atomically. It gets this mode regardless of the umask, and missing directories are created.
+/// Replaces a file atomically. It gets this mode regardless of the umask, and missing directories
+/// are created.
 ///
 /// # Errors
 /// The directory cannot be written to, or the disk is full. The file is then unchanged.

@@ -1,4 +1,5 @@
-//! The HTTP client: one GET request to the container engine or to Alertmanager, limited in time and size.
+//! The HTTP client: one GET request to the container engine or to Alertmanager, limited in time and
+//! size.
 
 use std::io::{self, ErrorKind, Read, Write};
 

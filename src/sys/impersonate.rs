@@ -29,7 +29,8 @@ impl Ids {
         Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups }
     }
 
-    /// Returns true if a process with these ids and no capability may not read a file, or search a directory.
+    /// Returns true if a process with these ids and no capability may not read a file, or search a
+    /// directory.
     ///
     /// Returns false if this process cannot assume the ids.
     pub(crate) fn is_denied(&self, path: &Path) -> bool {

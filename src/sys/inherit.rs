@@ -1,8 +1,8 @@
 //! Descriptors inherited from the process that started hushwire.
 //!
-//! `wg-quick` names each by its number in a variable of its own; a service manager passes consecutive numbers
-//! with names (sd_listen_fds(3)). Take them before hushwire opens descriptors of its own, which could get the
-//! same numbers. The caller checks the kind of descriptor.
+//! `wg-quick` names each by its number in a variable of its own; a service manager passes
+//! consecutive numbers with names (sd_listen_fds(3)). Take them before hushwire opens descriptors
+//! of its own, which could get the same numbers. The caller checks the kind of descriptor.
 
 use std::io;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
@@ -47,8 +47,8 @@ pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }
 
-/// Returns the descriptors of a service manager with their names, without those that cannot be taken.
-/// `count` is `$LISTEN_FDS`, `names` is `$LISTEN_FDNAMES`.
+/// Returns the descriptors of a service manager with their names, without those that cannot be
+/// taken. `count` is `$LISTEN_FDS`, `names` is `$LISTEN_FDNAMES`.
 ///
 /// **Nothing else in this process may own or use the `count` descriptors from 3 on**, for the same
 /// reason as in [`take_descriptor`].

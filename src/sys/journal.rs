@@ -1,4 +1,5 @@
-//! Gives lines on standard error their priority in systemd's journal, as `journalctl -p warning` needs.
+//! Gives lines on standard error their priority in systemd's journal, as `journalctl -p warning`
+//! needs.
 //!
 //! The priority is a prefix such as `<4>`, which the journal removes from the text.
 
@@ -20,7 +21,8 @@ pub(crate) fn is_standard_error() -> bool {
     *IS_JOURNAL
 }
 
-/// Returns the text to write to standard error: for the journal, with a prefix of sd-daemon(3) on each line.
+/// Returns the text to write to standard error: for the journal, with a prefix of sd-daemon(3) on
+/// each line.
 pub(crate) fn with_priority(level: Level, text: &str) -> Cow<'_, str> {
     if !is_standard_error() {
         return text.into();

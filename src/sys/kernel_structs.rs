@@ -1,4 +1,5 @@
-//! The layouts of the structs in netlink messages that the `libc` crate does not have on every target.
+//! The layouts of the structs in netlink messages that the `libc` crate does not have on every
+//! target.
 //!
 //! They serve only `offset_of!` and `size_of`: no bytes are ever cast to them.
 

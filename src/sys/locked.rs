@@ -1,8 +1,8 @@
 //! Memory for secrets: kept out of swap and core dumps, and wiped when dropped.
 //!
-//! The kernel may refuse to lock pages (`RLIMIT_MEMLOCK`) or to exclude them from dumps. The secrets are used regardless,
-//! and [`refusal`] returns the error. Copies that a library made by value may stay on the stack: [`wipe_stack`] overwrites
-//! them.
+//! The kernel may refuse to lock pages (`RLIMIT_MEMLOCK`) or to exclude them from dumps. The
+//! secrets are used regardless, and [`refusal`] returns the error. Copies that a library made by
+//! value may stay on the stack: [`wipe_stack`] overwrites them.
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::io;
@@ -42,7 +42,8 @@ impl<T> Locked<T> {
         let pointer = map(size_of::<T>()).unwrap_or_else(|| handle_alloc_error(Self::LAYOUT));
         protect(pointer, size_of::<T>());
         let pointer = pointer.cast::<T>();
-        // SAFETY: the pages are new, have no other owner, are long enough, and are aligned to a page.
+        // SAFETY: the pages are new, have no other owner, are long enough, and are aligned to a
+        // page.
         unsafe { pointer.write(value) };
         Self { pointer }
     }
@@ -89,7 +90,8 @@ impl<T> Deref for Locked<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        // SAFETY: `new` has written the value, which lives until `drop`; borrows follow those of `self`.
+        // SAFETY: `new` has written the value, which lives until `drop`; borrows follow those of
+        // `self`.
         unsafe { self.pointer.as_ref() }
     }
 }
@@ -104,8 +106,9 @@ impl<T> DerefMut for Locked<T> {
 impl<T> Drop for Locked<T> {
     fn drop(&mut self) {
         let length = size_of::<T>();
-        // SAFETY: the value has no borrows left. It is dropped once, its bytes are zeroed by writes that the
-        // compiler cannot remove, and then the pages, which have no other owner, are unmapped.
+        // SAFETY: the value has no borrows left. It is dropped once, its bytes are zeroed by writes
+        // that the compiler cannot remove, and then the pages, which have no other owner, are
+        // unmapped.
         unsafe {
             self.pointer.drop_in_place();
             std::slice::from_raw_parts_mut(

@@ -1,6 +1,8 @@
-//! Control messages of `sendmsg` and `recvmsg`: local address, ECN bits and segment size of a datagram.
+//! Control messages of `sendmsg` and `recvmsg`: local address, ECN bits and segment size of a
+//! datagram.
 //!
-//! Nothing here makes a system call. Family, level, type and length are checked before a value is read.
+//! Nothing here makes a system call. Family, level, type and length are checked before a value is
+//! read.
 
 use std::mem::size_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -97,8 +99,8 @@ impl Control {
         header.cmsg_level = level;
         header.cmsg_type = kind;
         let start = slot.as_mut_ptr();
-        // SAFETY: `slot` has CMSG_SPACE bytes: a header, the value and padding. Both are plain data and are
-        // written unaligned.
+        // SAFETY: `slot` has CMSG_SPACE bytes: a header, the value and padding. Both are plain data
+        // and are written unaligned.
         unsafe {
             start.cast::<libc::cmsghdr>().write_unaligned(header);
             start.add(CONTROL_HEADER_LEN).cast::<T>().write_unaligned(value);
@@ -107,7 +109,8 @@ impl Control {
         message.msg_controllen = (end + space::<T>()) as _;
     }
 
-    /// Reads the control messages of a received datagram; `length` is the kernel's `msg_controllen`.
+    /// Reads the control messages of a received datagram; `length` is the kernel's
+    /// `msg_controllen`.
     pub(super) fn read(&self, length: usize) -> Ancillary {
         let mut ancillary = Ancillary::default();
         let mut rest = self.bytes.get(..length.min(CONTROL_LEN)).unwrap_or_default();
@@ -147,7 +150,8 @@ impl Ancillary {
                 // A datagram cannot be sent from a multicast address.
                 self.source = source.filter(|source| !source.address.is_multicast());
             }
-            // The value is one byte for IPv4 (net/ipv4/ip_sockglue.c, ip_cmsg_recv_tos), an int for IPv6.
+            // The value is one byte for IPv4 (net/ipv4/ip_sockglue.c, ip_cmsg_recv_tos), an int for
+            // IPv6.
             (libc::IPPROTO_IP, libc::IP_TOS) | (libc::IPPROTO_IPV6, libc::IPV6_TCLASS) => {
                 let class = read::<libc::c_int>(value).map(|class| class as u8);
                 self.ecn = Ecn::from_bits(class.or(value.first().copied()).unwrap_or(0));
@@ -232,7 +236,8 @@ mod tests {
         control.put_source(&source, &mut message);
         assert_eq!(control.read(0).source, None);
         assert_eq!(control.read(size_of::<libc::cmsghdr>() - 1).source, None);
-        // SAFETY: `control` is aligned for a `cmsghdr`, and `put_source` has written one at its start.
+        // SAFETY: `control` is aligned for a `cmsghdr`, and `put_source` has written one at its
+        // start.
         let header = unsafe { &mut *(&raw mut control).cast::<libc::cmsghdr>() };
         header.cmsg_len = (size_of::<libc::cmsghdr>() + 1) as _;
         assert_eq!(control.read(Control::LEN).source, None, "one byte of a value");

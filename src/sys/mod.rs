@@ -1,7 +1,9 @@
-//! Thin wrappers around the system calls that std does not have; the only folder with `unsafe` code.
+//! Thin wrappers around the system calls that std does not have; the only folder with `unsafe`
+//! code.
 //!
-//! Each file turns one kernel interface into functions with plain data. Nothing here knows the protocol, the
-//! configuration or a policy, and no bytes from the kernel or a peer can cause a panic.
+//! Each file turns one kernel interface into functions with plain data. Nothing here knows the
+//! protocol, the configuration or a policy, and no bytes from the kernel or a peer can cause a
+//! panic.
 #![allow(
     unsafe_code,
     reason = "the system calls that std does not have; each block says why it is sound"
@@ -74,7 +76,8 @@ pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
 
 /// Registers a descriptor with tokio, to wait until it is readable.
 pub(crate) fn readable<T: AsRawFd + Into<OwnedFd>>(fd: T) -> std::io::Result<AsyncFd<T>> {
-    // SAFETY: a type that turns into an `OwnedFd` owns a descriptor, which stays open while the value lives.
+    // SAFETY: a type that turns into an `OwnedFd` owns a descriptor, which stays open while the
+    // value lives.
     unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }.map_err(Into::into)
 }
 

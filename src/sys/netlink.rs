@@ -1,7 +1,8 @@
 //! Netlink: requests to the kernel, their encoding, and notifications.
 //!
-//! A message has a header, a second header that depends on its type, and attributes. An attribute has a length, a
-//! number and a value, which can consist of attributes itself. Nothing here depends on the meaning of a message.
+//! A message has a header, a second header that depends on its type, and attributes. An attribute
+//! has a length, a number and a value, which can consist of attributes itself. Nothing here depends
+//! on the meaning of a message.
 
 use std::io::{self, ErrorKind};
 use std::mem::{MaybeUninit, offset_of};
@@ -95,8 +96,8 @@ impl Netlink {
     fn exchange(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         rustix::net::send(&self.0, messages, SendFlags::empty())?;
         let (mut answers, mut result) = (Vec::new(), Ok(()));
-        // The kernel responds before `send` returns, so do not wait. Read all responses, even after an error, so that the
-        // next request does not receive them.
+        // The kernel responds before `send` returns, so do not wait. Read all responses, even after
+        // an error, so that the next request does not receive them.
         while let Some(datagram) = self.receive()? {
             for answer in messages_in(&datagram) {
                 match answer.and_then(Answer::check) {
@@ -131,7 +132,8 @@ struct Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// Parses the `struct nlmsghdr` at the start of these bytes, and takes the body that it announces.
+    /// Parses the `struct nlmsghdr` at the start of these bytes, and takes the body that it
+    /// announces.
     fn parse(bytes: &'a [u8]) -> io::Result<Self> {
         let length = u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_len))?);
         Ok(Self {
@@ -173,8 +175,8 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> 
     })
 }
 
-/// Returns the sequence number of this process's requests. Notifications repeat it, so that the process recognizes its own
-/// changes.
+/// Returns the sequence number of this process's requests. Notifications repeat it, so that the
+/// process recognizes its own changes.
 ///
 /// The number is the PID with the top bit set. The PID alone could collide with the numbers of
 /// `nft`, which counts from 0, because hushwire has PID 1 in a container.
@@ -265,7 +267,8 @@ impl TableMonitor {
         Ok(Self(netlink))
     }
 
-    /// Reads all notifications. Returns true if another process has changed a table whose name begins with `prefix`.
+    /// Reads all notifications. Returns true if another process has changed a table whose name
+    /// begins with `prefix`.
     ///
     /// The kernel drops notifications when there are too many. That counts as a change.
     pub fn has_changed(&self, prefix: &str) -> io::Result<bool> {
@@ -329,7 +332,8 @@ impl LinkMonitor {
         Ok(monitor)
     }
 
-    /// Returns new notifications. If some were lost, the kernel lists all existing interfaces again.
+    /// Returns new notifications. If some were lost, the kernel lists all existing interfaces
+    /// again.
     pub fn read(&self) -> io::Result<Vec<Link>> {
         let mut links = Vec::new();
         loop {

@@ -1,7 +1,7 @@
 //! Messages to the service manager, which also stores descriptors for the next start: sd_notify(3).
 //!
-//! A message is one datagram of lines `NAME=VALUE`. The socket is opened at startup, because the process may lack the
-//! privileges to open it later.
+//! A message is one datagram of lines `NAME=VALUE`. The socket is opened at startup, because the
+//! process may lack the privileges to open it later.
 
 use std::ffi::OsStr;
 use std::io;

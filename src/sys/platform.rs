@@ -1,5 +1,5 @@
-//! Detects where this process runs, so that its advice fits: in which kind of container, and whether
-//! under `hushwire run`.
+//! Detects where this process runs, so that its advice fits: in which kind of container, and
+//! whether under `hushwire run`.
 
 use std::fs;
 use std::path::Path;
@@ -34,7 +34,8 @@ pub(crate) enum Platform {
 }
 
 impl Platform {
-    /// Reads the name that a container manager passes to PID 1 (<https://systemd.io/CONTAINER_INTERFACE>).
+    /// Reads the name that a container manager passes to PID 1
+    /// (<https://systemd.io/CONTAINER_INTERFACE>).
     pub(crate) fn detect() -> Self {
         // Try systemd's copy of the value first, because only root can read the environment of PID
         // 1.

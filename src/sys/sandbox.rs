@@ -1,7 +1,8 @@
-//! Drops the privileges that a process does not need: capabilities, new privileges, core dumps and files.
+//! Drops the privileges that a process does not need: capabilities, new privileges, core dumps and
+//! files.
 //!
-//! This cannot be undone. Call it before the first thread starts: most of it applies to the calling thread and
-//! to threads that it starts later.
+//! This cannot be undone. Call it before the first thread starts: most of it applies to the calling
+//! thread and to threads that it starts later.
 
 use std::fmt;
 use std::io;
@@ -119,7 +120,8 @@ fn step<T>(
     result.map_err(|error| SandboxError { right, error: error.into() })
 }
 
-/// Drops all capabilities but `keep`, sets `no_new_privs`, and disables core dumps. Child processes get no capability.
+/// Drops all capabilities but `keep`, sets `no_new_privs`, and disables core dumps. Child processes
+/// get no capability.
 ///
 /// # Errors
 /// [`SandboxError`] if a privilege could not be dropped.
@@ -165,8 +167,8 @@ pub fn confine(files: &Files) -> Result<Landlock, SandboxError> {
     step("files", files::restrict(files))
 }
 
-/// Denies system calls that reach other processes and their sockets, which root may make without a capability. This process
-/// cannot execute anything afterwards.
+/// Denies system calls that reach other processes and their sockets, which root may make without a
+/// capability. This process cannot execute anything afterwards.
 ///
 /// # Errors
 /// [`SandboxError`] if the kernel refuses; a kernel without such filters is not an error.
@@ -174,19 +176,23 @@ pub fn refuse_calls() -> Result<bool, SandboxError> {
     step("system calls", seccomp::restrict(true))
 }
 
-/// Prevents this process and its children from modifying files and other processes. They can read files and use any socket.
+/// Prevents this process and its children from modifying files and other processes. They can read
+/// files and use any socket.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not an error.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not
+/// an error.
 pub fn only_read() -> Result<(), SandboxError> {
     step("files", files::restrict_writing())?;
     step("system calls", seccomp::restrict(false)).map(|_| ())
 }
 
-/// Prevents this process and its children from reading these files and directories, and from using a control socket.
+/// Prevents this process and its children from reading these files and directories, and from using
+/// a control socket.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is not an error, and hides no file.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock is not an error, and hides no
+/// file.
 pub(crate) fn hide_keys(paths: &[PathBuf]) -> Result<(), SandboxError> {
     step("the control socket", untrusted::mark())?;
     step("key files", files::hide(paths))
@@ -200,12 +206,14 @@ pub(crate) fn only_connect_to(paths: &[&str]) -> Result<(), SandboxError> {
     step("Unix sockets", files::restrict_sockets(paths))
 }
 
-/// Restricts this process to its memory, standard input and standard output, and makes it exit with its parent.
+/// Restricts this process to its memory, standard input and standard output, and makes it exit with
+/// its parent.
 ///
 /// Call this before opening any descriptor.
 ///
 /// # Errors
-/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not an error.
+/// [`SandboxError`] if the kernel refuses; a kernel without Landlock or system call filters is not
+/// an error.
 pub(crate) fn only_standard_streams() -> Result<(), SandboxError> {
     // Close the descriptors that the command's caller may have left open. Before Linux 5.9 this
     // call fails, but the seccomp filter still denies reading them.

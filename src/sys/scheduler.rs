@@ -4,7 +4,8 @@ use std::io;
 
 use super::checked;
 
-/// The shortest time slice that Linux accepts (kernel/sched/syscalls.c, `__setparam_fair`), in nanoseconds.
+/// The shortest time slice that Linux accepts (kernel/sched/syscalls.c, `__setparam_fair`), in
+/// nanoseconds.
 const SHORTEST_SLICE: u64 = 100_000;
 
 /// Gives the calling thread short time slices.
@@ -22,7 +23,8 @@ pub fn take_short_slices() -> io::Result<()> {
         return Ok(());
     }
     attributes.sched_runtime = SHORTEST_SLICE;
-    // SAFETY: the kernel reads `attributes`, which begins with its own length. 0 is the calling thread.
+    // SAFETY: the kernel reads `attributes`, which begins with its own length. 0 is the calling
+    // thread.
     checked(unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) })
         .map(|_| ())
 }

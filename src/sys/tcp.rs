@@ -9,13 +9,14 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use super::set_option;
 use super::udp::{Family, low_port_fix, set_fwmark};
 
-/// Length of the accept queue. The kernel responds to further connections statelessly (SYN cookies).
+/// Length of the accept queue. The kernel responds to further connections statelessly (SYN
+/// cookies).
 const BACKLOG: i32 = 1024;
 /// Maximum unsent bytes in a socket. More would delay the datagrams behind them.
 const UNSENT: libc::c_int = 32 << 10;
 
-/// Listens on a port for IPv4 and IPv6, in the network namespace of the calling thread. Accepted connections have the
-/// firewall mark, too.
+/// Listens on a port for IPv4 and IPv6, in the network namespace of the calling thread. Accepted
+/// connections have the firewall mark, too.
 ///
 /// # Errors
 /// Fails if the port is in use (`AddrInUse`), or if a capability is missing.

@@ -1,4 +1,5 @@
-//! A blocking stream socket with one deadline for all its operations, so that a slow server cannot stall a command.
+//! A blocking stream socket with one deadline for all its operations, so that a slow server cannot
+//! stall a command.
 #![expect(clippy::disallowed_methods, reason = "the stream measures its own deadline")]
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -43,7 +44,8 @@ impl TimedStream {
         self.deadline = Instant::now() + timeout;
     }
 
-    /// Waits for the next byte, and leaves it in the socket. Returns `None` at the end of the stream.
+    /// Waits for the next byte, and leaves it in the socket. Returns `None` at the end of the
+    /// stream.
     pub(crate) fn peek(&self) -> io::Result<Option<u8>> {
         let mut byte = [0];
         let (length, _) =

@@ -1,8 +1,10 @@
-//! A TUN device: each read and write is one IP packet, or a large packet that stands for several of one flow.
+//! A TUN device: each read and write is one IP packet, or a large packet that stands for several of
+//! one flow.
 //!
-//! Where the kernel supports it (IFF_VNET_HDR), a header before each packet says how to segment a large one, in both
-//! directions. This file opens or adopts the device; `overlay` sets addresses and routes. Descriptors are non-blocking and
-//! close on exec. The interface is deleted with its last descriptor, unless another process has made it persistent.
+//! Where the kernel supports it (IFF_VNET_HDR), a header before each packet says how to segment a
+//! large one, in both directions. This file opens or adopts the device; `overlay` sets addresses
+//! and routes. Descriptors are non-blocking and close on exec. The interface is deleted with its
+//! last descriptor, unless another process has made it persistent.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
@@ -45,7 +47,8 @@ pub const MAX_PARTS: usize = 64;
 pub use self::MAX_PARTS as MOST_PARTS;
 
 impl Tun {
-    /// Creates a TUN device in the namespace of the calling thread, or takes over a persistent one that is free.
+    /// Creates a TUN device in the namespace of the calling thread, or takes over a persistent one
+    /// that is free.
     ///
     /// # Errors
     ///
@@ -131,8 +134,8 @@ impl Tun {
 
     /// Reads one packet, or a large one that stands for several, and returns its length.
     ///
-    /// The packet begins at [`HEADROOM`] in the buffer. A packet that does not fit is truncated; no packet is
-    /// larger than 65,535 bytes.
+    /// The packet begins at [`HEADROOM`] in the buffer. A packet that does not fit is truncated; no
+    /// packet is larger than 65,535 bytes.
     ///
     /// # Errors
     ///
@@ -151,8 +154,8 @@ impl Tun {
     ///
     /// # Errors
     ///
-    /// `EIO` while the interface is down, `EBADFD` once it is deleted, `EINVAL` if the bytes are not an IP
-    /// packet or do not fit the header.
+    /// `EIO` while the interface is down, `EBADFD` once it is deleted, `EINVAL` if the bytes are
+    /// not an IP packet or do not fit the header.
     pub fn send<'a>(
         &self,
         header: &VnetHeader,

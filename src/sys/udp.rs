@@ -1,8 +1,9 @@
 //! The underlay sockets: one UDP port for IPv4 and IPv6.
 //!
-//! One system call receives or sends several datagrams of one peer, without allocation. Replies leave from the local address
-//! at which the peer's datagram arrived (sticky source). The sockets send without DF: a router may fragment an outer packet
-//! on a path with a small MTU, but does not drop it. Nothing here reads the contents of a datagram.
+//! One system call receives or sends several datagrams of one peer, without allocation. Replies
+//! leave from the local address at which the peer's datagram arrived (sticky source). The sockets
+//! send without DF: a router may fragment an outer packet on a path with a small MTU, but does not
+//! drop it. Nothing here reads the contents of a datagram.
 
 use std::fmt;
 use std::io;
@@ -107,8 +108,8 @@ impl Udp {
     ///
     /// # Errors
     ///
-    /// Fails if the port is in use (`AddrInUse`), if there is neither IPv4 nor IPv6, or if a `fwmark` is requested without
-    /// `CAP_NET_ADMIN`.
+    /// Fails if the port is in use (`AddrInUse`), if there is neither IPv4 nor IPv6, or if a
+    /// `fwmark` is requested without `CAP_NET_ADMIN`.
     pub fn bind(port: u16, fwmark: u32) -> io::Result<Self> {
         let mut attempts = if port == 0 { PORT_ATTEMPTS } else { 1 };
         loop {
@@ -183,8 +184,8 @@ impl Udp {
         }
     }
 
-    /// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None` if there is none, or if
-    /// it was longer than the buffer.
+    /// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None`
+    /// if there is none, or if it was longer than the buffer.
     ///
     /// # Errors
     /// The error of recvmsg(2), but not `WouldBlock`.
@@ -202,8 +203,8 @@ impl Udp {
     /// has moved. The tunnel therefore forgets the sticky source whenever it repeats a handshake.
     ///
     /// # Errors
-    /// The error of sendmsg(2): `WouldBlock` if the send buffer is full. `Unsupported` without a socket of the
-    /// endpoint's family.
+    /// The error of sendmsg(2): `WouldBlock` if the send buffer is full. `Unsupported` without a
+    /// socket of the endpoint's family.
     pub fn send(&self, transmit: &Transmit<'_>) -> io::Result<Sent> {
         let Transmit { contents, segment_size, .. } = transmit;
         match self.send_all(transmit) {
@@ -289,10 +290,11 @@ fn prepare(fd: BorrowedFd<'_>, family: Family, fwmark: u32) -> io::Result<()> {
             set_option(fd, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, never)?;
         }
     }
-    // Receives several datagrams of one sender at once (since Linux 5.0); otherwise they are received one by one.
+    // Receives several datagrams of one sender at once (since Linux 5.0); otherwise they are
+    // received one by one.
     let _ = set_option(fd, libc::IPPROTO_UDP, libc::UDP_GRO, 1);
-    // The forced option ignores net.core.rmem_max, but needs CAP_NET_ADMIN. With a small buffer, a burst may lose
-    // datagrams, which is no reason to fail.
+    // The forced option ignores net.core.rmem_max, but needs CAP_NET_ADMIN. With a small buffer, a
+    // burst may lose datagrams, which is no reason to fail.
     for (forced, plain, bytes) in [
         (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER),
         (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER),
@@ -357,16 +359,17 @@ fn send_once(socket: BorrowedFd<'_>, transmit: &Transmit<'_>) -> io::Result<()> 
 }
 
 fn empty_message() -> libc::msghdr {
-    // SAFETY: `msghdr` is plain C data (integers and nullable pointers), for which all zeros is a valid value.
+    // SAFETY: `msghdr` is plain C data (integers and nullable pointers), for which all zeros is a
+    // valid value.
     unsafe { mem::zeroed() }
 }
 
 /// Returns true if the source address may have caused a send error, so that another source may
 /// work.
 ///
-/// `EINVAL`: the address is gone (`ip_route_output_key_hash_rcu`, `ip6_datagram_send_ctl`); `ENODEV`: the
-/// interface of a link-local address is gone; the others: there is no route from this address, or the interface
-/// is down.
+/// `EINVAL`: the address is gone (`ip_route_output_key_hash_rcu`, `ip6_datagram_send_ctl`);
+/// `ENODEV`: the interface of a link-local address is gone; the others: there is no route from this
+/// address, or the interface is down.
 fn blames_source(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
@@ -383,8 +386,8 @@ fn blames_source(error: &io::Error) -> bool {
 
 /// Returns true if the kernel refused several datagrams in one call but may send them one by one.
 ///
-/// The interface has no checksum offload (`EIO`), or the path has a smaller MTU (`EINVAL`, since Linux 6.14
-/// `EMSGSIZE`): `udp_send_skb` in net/ipv4/udp.c.
+/// The interface has no checksum offload (`EIO`), or the path has a smaller MTU (`EINVAL`, since
+/// Linux 6.14 `EMSGSIZE`): `udp_send_skb` in net/ipv4/udp.c.
 fn refuses_segmentation(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE))
 }
@@ -414,7 +417,8 @@ impl Paths {
         self.marked.iter().map(AsFd::as_fd)
     }
 
-    /// Returns the path MTU to an address, in bytes of IP packet, as the kernel knows it. No packet is sent.
+    /// Returns the path MTU to an address, in bytes of IP packet, as the kernel knows it. No packet
+    /// is sent.
     ///
     /// # Errors
     ///

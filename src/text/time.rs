@@ -75,7 +75,8 @@ pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
     text
 }
 
-/// Returns two Unix times with date and zone, such as `2026-12-22 03:07:00 to 03:18:00 CET (UTC+01:00)`.
+/// Returns two Unix times with date and zone, such as
+/// `2026-12-22 03:07:00 to 03:18:00 CET (UTC+01:00)`.
 pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
     let [start, end] = [from, to].map(|it| timestamp(it.cast_signed()));
     let name = |at| {
@@ -152,7 +153,8 @@ impl TimeArg {
                     }
                     Day::On(date) => [Some(date), None, None],
                 };
-                // When daylight saving time ends, an hour occurs twice. When it begins, one is skipped.
+                // When daylight saving time ends, an hour occurs twice. When it begins, one is
+                // skipped.
                 let occurrences = dates.into_iter().flatten().flat_map(|date| {
                     let (civil, zone) = (date.to_datetime(time), &zone);
                     let ambiguous = zone.to_ambiguous_timestamp(civil);

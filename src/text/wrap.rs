@@ -1,6 +1,7 @@
 //! Text for a terminal of 80 columns: wrapped lines, and durations.
 //!
-//! A line is broken between two items and never within one: a long path is not split, and may overflow the line.
+//! A line is broken between two items and never within one: a long path is not split, and may
+//! overflow the line.
 
 use std::fmt::Display;
 
@@ -9,7 +10,8 @@ pub const WIDTH: usize = 80;
 
 /// Joins items with a separator and wraps them into lines.
 ///
-/// The first line begins with `first`, all others with `indent` spaces. Each line ends with a newline.
+/// The first line begins with `first`, all others with `indent` spaces. Each line ends with a
+/// newline.
 pub fn flow(first: String, indent: usize, separator: &str, items: &[impl Display]) -> String {
     let mut text = first;
     let mut column = text.chars().count();
@@ -39,7 +41,8 @@ pub fn words(first: String, indent: usize, text: &str) -> String {
 
 /// Wraps the lines of a text that are too long. Each ends with a newline.
 ///
-/// A command in backticks stays on one line: a part of it, copied into a shell, can do something else.
+/// A command in backticks stays on one line: a part of it, copied into a shell, can do something
+/// else.
 pub fn lines(text: &str) -> String {
     let wrap = |line: &str| {
         let (blanks, text) = line.split_at(line.len() - line.trim_start_matches(' ').len());

@@ -1,6 +1,7 @@
 //! Cryptokey routing: finds the peer that owns the longest prefix of an address.
 //!
-//! The same table routes sent packets and checks the source of received ones (section 2 of the WireGuard paper).
+//! The same table routes sent packets and checks the source of received ones (section 2 of the
+//! WireGuard paper).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

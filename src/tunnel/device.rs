@@ -1,8 +1,8 @@
 //! The device: routes packets and datagrams to its peers, and holds what they share.
 //!
-//! `handle_tun`, `handle_queued`, `handle_udp`, `handle_burst` and `handle_timeout` are the input. After each, call
-//! `poll_transmit`, `poll_packet` and `poll_event` until they return `None`. Call `handle_timeout` at the time that
-//! `next_timeout` returns.
+//! `handle_tun`, `handle_queued`, `handle_udp`, `handle_burst` and `handle_timeout` are the input.
+//! After each, call `poll_transmit`, `poll_packet` and `poll_event` until they return `None`. Call
+//! `handle_timeout` at the time that `next_timeout` returns.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -188,7 +188,8 @@ impl Device {
         self.segment = segment;
     }
 
-    /// Returns true if the packet is one of our own datagrams, which the routing table has sent back into the tunnel.
+    /// Returns true if the packet is one of our own datagrams, which the routing table has sent
+    /// back into the tunnel.
     ///
     /// It would be sealed again and again (kernel: socket.c, `send4`, `ELOOP`).
     fn is_own_datagram(&self, headers: &Headers) -> bool {
@@ -220,7 +221,8 @@ impl Device {
         }
     }
 
-    /// Handles UDP datagrams that the kernel has coalesced: all have `size` bytes, but the last may be shorter.
+    /// Handles UDP datagrams that the kernel has coalesced: all have `size` bytes, but the last may
+    /// be shorter.
     ///
     /// The result is that of [`Device::handle_udp`] for each, with less work.
     pub fn handle_burst(
@@ -600,7 +602,8 @@ impl Device {
         self.is_online = is_online;
     }
 
-    /// Announces new sockets on a port, or `None` if they were closed. Pending handshakes are retried at once.
+    /// Announces new sockets on a port, or `None` if they were closed. Pending handshakes are
+    /// retried at once.
     pub fn set_underlay(&mut self, now: Instant, port: Option<u16>) {
         self.listen_port = port;
         for id in self.peers.ids() {
@@ -822,10 +825,11 @@ impl Device {
 
     // Queries between peers.
 
-    /// Sends a request to a peer, or through it to the host `about`. Nothing is sent without a session.
+    /// Sends a request to a peer, or through it to the host `about`. Nothing is sent without a
+    /// session.
     ///
-    /// The response can have `max_len` bytes, or fewer if the MTU is too small. It arrives as [`Event::Answer`], if the peer
-    /// responds within a second.
+    /// The response can have `max_len` bytes, or fewer if the MTU is too small. It arrives as
+    /// [`Event::Answer`], if the peer responds within a second.
     pub fn send_request(
         &mut self,
         now: Instant,
@@ -1002,7 +1006,8 @@ impl Device {
 
     /// Sends the leave messages for the local Alertmanager to each member that may lack them.
     ///
-    /// They bypass the resend buffer: by the time of a resend, a new process may have the same name.
+    /// They bypass the resend buffer: by the time of a resend, a new process may have the same
+    /// name.
     #[cold]
     fn send_leaves(&mut self, now: Instant) {
         let Some(port) = self.gossip_port() else { return };
@@ -1014,12 +1019,14 @@ impl Device {
         }
     }
 
-    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] of a successor.
+    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] of a
+    /// successor.
     pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
         self.gossip_where(now, |_| true)
     }
 
-    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed some. It is empty without an outage.
+    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed some. It
+    /// is empty without an outage.
     pub(crate) fn lost_gossip(&self, now: Instant) -> Vec<PendingGossip> {
         self.gossip_where(now, |peer| peer.resend().has_lost(now))
     }
@@ -1036,7 +1043,8 @@ impl Device {
         pending.collect()
     }
 
-    /// Takes over gossip of a previous device, unless its peer is gone or no longer has the destination address.
+    /// Takes over gossip of a previous device, unless its peer is gone or no longer has the
+    /// destination address.
     pub fn restore_gossip(&mut self, now: Instant, gossip: PendingGossip) {
         let owner =
             Headers::of(&gossip.packet).and_then(|it| self.allowed_ips.route(it.destination));
@@ -1056,7 +1064,8 @@ impl Device {
         }
     }
 
-    /// Stops blaming firewalls for lost connections with a peer, because there is no gossip with it.
+    /// Stops blaming firewalls for lost connections with a peer, because there is no gossip with
+    /// it.
     pub fn ignore_connections(&mut self, key: &PublicKey) {
         if let Some(id) = self.peers.id_of(key) {
             self.probes.ignore(id);
@@ -1080,7 +1089,8 @@ impl Device {
         }
     }
 
-    /// Expects an egress probe to each of these peers: a datagram that the caller sends from `port` to its gossip port.
+    /// Expects an egress probe to each of these peers: a datagram that the caller sends from `port`
+    /// to its gossip port.
     ///
     /// The device consumes each probe, so none reaches a peer. Call this once for each IP version.
     pub fn begin_egress_probe(&mut self, port: u16, is_ipv4: bool, peers: &[PublicKey]) {
@@ -1165,7 +1175,8 @@ impl Device {
         self.probes.gossip_port()
     }
 
-    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no gossip yet.
+    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no
+    /// gossip yet.
     pub(crate) fn label(&self) -> Vec<u8> {
         self.member.label().to_vec()
     }

@@ -29,7 +29,8 @@ drop_reasons! {
     MalformedPacket = "malformed_packet",
     /// From the TUN: no peer has the destination in its allowed IPs.
     NoPeer = "no_peer",
-    /// From the TUN: one of our own datagrams, because the route to an endpoint leads into the tunnel.
+    /// From the TUN: one of our own datagrams, because the route to an endpoint leads into the
+    /// tunnel.
     RoutingLoop = "routing_loop",
     /// From the TUN: the peer has no endpoint, and no datagram has arrived from it.
     NoEndpoint = "no_endpoint",
@@ -37,8 +38,8 @@ drop_reasons! {
     StagedOverflow = "staged_overflow",
     /// From the TUN: waited for a session that was not established in time.
     StagedExpired = "staged_expired",
-    /// From the TUN: the machine is too busy to encrypt everything. A segment was dropped so that its TCP connection slows
-    /// down, or a large packet (up to 64 KiB) because too many waited.
+    /// From the TUN: the machine is too busy to encrypt everything. A segment was dropped so that
+    /// its TCP connection slows down, or a large packet (up to 64 KiB) because too many waited.
     Backlog = "backlog",
     /// To the underlay: the kernel refused the datagram (no route, too large, buffer full).
     SendFailed = "send_failed",
@@ -54,21 +55,23 @@ drop_reasons! {
     UnknownPeer = "unknown_peer",
     /// From the underlay: a handshake message that does not authenticate.
     InvalidHandshake = "invalid_handshake",
-    /// From the underlay: an initiation whose timestamp is not newer than the last one. It was replayed, or the
-    /// peer's clock was set back.
+    /// From the underlay: an initiation whose timestamp is not newer than the last one. It was
+    /// replayed, or the peer's clock was set back.
     ReplayedHandshake = "replayed_handshake",
     /// From the underlay: a receiver index without a session or handshake.
     UnknownIndex = "unknown_index",
-    /// From the underlay: transport data of a session that is older than 180 s or has used up its counter.
+    /// From the underlay: transport data of a session that is older than 180 s or has used up its
+    /// counter.
     SessionExpired = "session_expired",
     /// From the underlay: transport data that does not authenticate.
     InvalidTag = "invalid_tag",
-    /// From the underlay: transport data with a repeated counter, or one that is too old for the replay window.
+    /// From the underlay: transport data with a repeated counter, or one that is too old for the
+    /// replay window.
     Replayed = "replayed",
     /// From a peer: the decrypted bytes are not an IP packet.
     MalformedInner = "malformed_inner",
-    /// From a peer: a congested router has marked the datagram, but the packet in it does not support ECN. It was delivered
-    /// without the mark; this is not a loss.
+    /// From a peer: a congested router has marked the datagram, but the packet in it does not
+    /// support ECN. It was delivered without the mark; this is not a loss.
     CongestionMarked = "congestion_marked",
     /// From a peer: the source of the packet is not in the peer's allowed IPs.
     DisallowedSource = "disallowed_source",
@@ -106,7 +109,8 @@ impl Drops {
 
     /// Returns the unacknowledged gossip datagrams that the resend buffer has discarded.
     ///
-    /// They have no [`DropReason`], and are not part of [`Drops::total`]: each was sent, or may have been.
+    /// They have no [`DropReason`], and are not part of [`Drops::total`]: each was sent, or may
+    /// have been.
     pub fn gossip_expired(&self) -> u64 {
         self.gossip_expired
     }

@@ -1,7 +1,9 @@
-//! Observes how often the local Alertmanager exchanges its state, which decides whether `resets` may end its attempts.
+//! Observes how often the local Alertmanager exchanges its state, which decides whether `resets`
+//! may end its attempts.
 //!
-//! memberlist pauses for `--cluster.pushpull-interval` after each periodic exchange. So one short pause proves a short
-//! interval, while a long one proves nothing: an attempt in between may have failed. With TLS, no exchange is seen.
+//! memberlist pauses for `--cluster.pushpull-interval` after each periodic exchange. So one short
+//! pause proves a short interval, while a long one proves nothing: an attempt in between may have
+//! failed. With TLS, no exchange is seen.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

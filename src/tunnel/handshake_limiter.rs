@@ -1,9 +1,10 @@
 //! Decides when a handshake message needs a cookie: "under load" in section 5.3 of the paper.
 //!
-//! Responding to a handshake takes some 100 µs for Curve25519, checking its mac1 a microsecond. So there is a limit for each
-//! source (an IPv4 address or an IPv6 /64) and one for all together. A source that floods exceeds its own limit, and only
-//! that source needs cookies. A flood from forged sources exceeds the common limit; then every source needs a cookie, which
-//! only a real address receives.
+//! Responding to a handshake takes some 100 µs for Curve25519, checking its mac1 a microsecond. So
+//! there is a limit for each source (an IPv4 address or an IPv6 /64) and one for all together. A
+//! source that floods exceeds its own limit, and only that source needs cookies. A flood from
+//! forged sources exceeds the common limit; then every source needs a cookie, which only a real
+//! address receives.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
@@ -16,7 +17,8 @@ use super::drops::DropReason;
 const PER_SOURCE: Rate = Rate { per_second: 20, burst: 10 };
 /// Handshake messages with a valid cookie from one source: a proven address is limited as well.
 const PER_PROVEN_SOURCE: Rate = Rate { per_second: 50, burst: 50 };
-/// Handshake messages without a cookie from all sources together. Answering 500 a second takes 5 % of one core.
+/// Handshake messages without a cookie from all sources together. Answering 500 a second takes 5 %
+/// of one core.
 const ALL_SOURCES: Rate = Rate { per_second: 500, burst: 500 };
 /// The number of hash slots for the limits per source. Sources in the same slot share a limit. The
 /// hash has a random key, so an attacker cannot aim at a peer's slot.
@@ -49,7 +51,8 @@ impl TokenBucket {
 pub(super) enum Verdict {
     /// Respond.
     Pass,
-    /// Respond if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise send a cookie reply.
+    /// Respond if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise
+    /// send a cookie reply.
     AskForCookie,
 }
 

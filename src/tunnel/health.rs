@@ -24,7 +24,8 @@ const EVIDENCE_THRESHOLD: u32 = 3;
 /// How long an observation is remembered, unless another one follows.
 const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 
-/// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its cause has a label for that side.
+/// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its
+/// cause has a label for that side.
 macro_rules! troubles {
     ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty, $kind:ident))? = $cause:ident, $side:ident;)+) => {
         /// The reason why packets of a peer are lost. This is the public form of a [`Symptom`].
@@ -87,7 +88,8 @@ troubles! {
     Silent = Silent, Peer;
     /// This machine has no route to any address of the peer.
     NoRoute = NoRoute, Observer;
-    /// The peer's datagrams arrive, but it does not receive our datagrams: it requests a session that exists already.
+    /// The peer's datagrams arrive, but it does not receive our datagrams: it requests a session
+    /// that exists already.
     Deaf = OneDirection, Observer;
     /// The preshared keys differ.
     PresharedKey = PresharedKey, Peer;
@@ -111,12 +113,14 @@ troubles! {
     FirewallOut = EgressFirewall, Observer;
     /// A firewall on this machine drops packets that have come out of the tunnel.
     FirewallIn = IngressFirewall, Observer;
-    /// Connections to the peer get no response. Only the peer can tell its firewall from packet loss.
+    /// Connections to the peer get no response. Only the peer can tell its firewall from packet
+    /// loss.
     FirewallThere = ConnectionsUnanswered, Peer;
 }
 
 impl Trouble {
-    /// Returns true if a firewall on one of the machines keeps gossip from the tunnel or from Alertmanager.
+    /// Returns true if a firewall on one of the machines keeps gossip from the tunnel or from
+    /// Alertmanager.
     pub fn is_host_firewall(self) -> bool {
         matches!(self, Self::FirewallOut | Self::FirewallIn | Self::FirewallThere)
     }
@@ -224,8 +228,9 @@ impl Evidence {
         self.unconfirmed = None;
     }
 
-    /// Returns the health of the peer. `heard` is the time of its last datagram in a session, `unanswered` the number
-    /// of our initiations since its last response, and `lacks_path` is true if initiations have nowhere to go.
+    /// Returns the health of the peer. `heard` is the time of its last datagram in a session,
+    /// `unanswered` the number of our initiations since its last response, and `lacks_path` is true
+    /// if initiations have nowhere to go.
     pub(super) fn health(
         &self,
         now: Instant,

@@ -64,7 +64,8 @@ impl Keyring {
         true
     }
 
-    /// Sets a second preshared key that the peer may use; `None` stands for no key. Call [`Self::renew`] next.
+    /// Sets a second preshared key that the peer may use; `None` stands for no key. Call
+    /// [`Self::renew`] next.
     pub(super) fn set_second_preshared_key(&mut self, key: Option<PresharedKey>) {
         self.active.is_second = false;
         self.standby = Some(Slot { is_second: true, ..Slot::new(self.active.key) });
@@ -78,8 +79,8 @@ impl Keyring {
 
     /// Replaces all sessions. `allocate` returns an unused upper part for receiver indices.
     ///
-    /// There are no sessions without a private key, or for a public key of low order (kernel: noise.c,
-    /// `wg_noise_precompute_static_static`).
+    /// There are no sessions without a private key, or for a public key of low order (kernel:
+    /// noise.c, `wg_noise_precompute_static_static`).
     pub(super) fn renew(
         &mut self,
         now: Instant,

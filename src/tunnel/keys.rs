@@ -1,8 +1,8 @@
 //! WireGuard keys, and their two text forms.
 //!
-//! Files and people use base64, the control socket lower-case hexadecimal. Secret keys print as `(hidden)`, compare in
-//! constant time, and are kept in locked memory that is wiped with the last clone. Decoding does not branch on the bytes of
-//! a key.
+//! Files and people use base64, the control socket lower-case hexadecimal. Secret keys print as
+//! `(hidden)`, compare in constant time, and are kept in locked memory that is wiped with the last
+//! clone. Decoding does not branch on the bytes of a key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -80,7 +80,8 @@ macro_rules! secret_key {
                 from_hex(text).map(|bytes| Self::from_bytes(*bytes))
             }
 
-            /// Returns the key in base64, wiped when dropped; only for key files and output to the user.
+            /// Returns the key in base64, wiped when dropped; only for key files and output to the
+            /// user.
             pub fn to_base64(&self) -> Zeroizing<String> {
                 Zeroizing::new(Base64::encode_string(self.as_bytes()))
             }
@@ -137,7 +138,8 @@ impl PrivateKey {
         public_key
     }
 
-    /// Must not be inlined, so that its copies are in the part of the stack that [`wipe_stack`] overwrites.
+    /// Must not be inlined, so that its copies are in the part of the stack that [`wipe_stack`]
+    /// overwrites.
     #[inline(never)]
     fn derive(&self) -> PublicKey {
         let secret = StaticSecret::from(*self.as_bytes());
@@ -173,9 +175,11 @@ impl PublicKey {
         base16ct::lower::encode_string(&self.0)
     }
 
-    /// Returns true for a point of low order, whose shared secret with any key is zero (RFC 7748 section 6.1).
+    /// Returns true for a point of low order, whose shared secret with any key is zero (RFC 7748
+    /// section 6.1).
     ///
-    /// No private key has such a public key, and anyone who knows our public key could pose as its owner.
+    /// No private key has such a public key, and anyone who knows our public key could pose as its
+    /// owner.
     pub fn is_low_order(&self) -> bool {
         // Any private key works for this test. Clamping makes it a multiple of 8, and multiplying a
         // point of low order by 8 gives zero.
@@ -257,7 +261,8 @@ mod tests {
         assert_eq!("".parse::<PublicKey>(), Err(KeyError::Length(0)));
         assert_eq!(good[1..].parse::<PublicKey>(), Err(KeyError::Length(43)));
         assert_eq!(good.replace('E', "!").parse::<PublicKey>(), Err(KeyError::Encoding));
-        // The last character before '=' has 4 bits: other values would be a second encoding of the same key.
+        // The last character before '=' has 4 bits: other values would be a second encoding of the
+        // same key.
         assert_eq!(good.replace("E=", "F=").parse::<PublicKey>(), Err(KeyError::Encoding));
         for bad in ["g", "G", "/", ":", "@", "`"] {
             let text = bad.to_owned() + &"0".repeat(63);

@@ -1,4 +1,5 @@
-//! Checks type and length of WireGuard messages, and reads their indices (section 5.4 of the paper).
+//! Checks type and length of WireGuard messages, and reads their indices (section 5.4 of the
+//! paper).
 
 /// Length of a handshake initiation (section 5.4.2).
 pub(super) const INITIATION_LEN: usize = 148;
@@ -6,7 +7,8 @@ pub(super) const INITIATION_LEN: usize = 148;
 pub(super) const RESPONSE_LEN: usize = 92;
 /// Length of a cookie reply (section 5.4.7).
 pub(super) const COOKIE_REPLY_LEN: usize = 64;
-/// Bytes that transport data adds to a packet: a header of 16 and an authentication tag of 16 (section 5.4.6).
+/// Bytes that transport data adds to a packet: a header of 16 and an authentication tag of 16
+/// (section 5.4.6).
 pub(super) const DATA_OVERHEAD: usize = 32;
 /// Packets are padded to a multiple of this length (section 5.4.6).
 pub(super) const PADDING: usize = 16;
@@ -36,7 +38,8 @@ impl Message {
     }
 }
 
-/// Returns the length of a packet with padding, which must not exceed the MTU (kernel: send.c, `calculate_skb_padding`).
+/// Returns the length of a packet with padding, which must not exceed the MTU (kernel: send.c,
+/// `calculate_skb_padding`).
 pub(super) fn padded_len(length: usize, mtu: usize) -> usize {
     length.next_multiple_of(PADDING).min(mtu.max(length))
 }

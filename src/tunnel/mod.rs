@@ -1,8 +1,8 @@
 //! The WireGuard protocol as pure state: no sockets, no files, no clock.
 //!
-//! [`Device`] is the public interface. Bytes, time and randomness are arguments; `poll_*` return datagrams and
-//! packets. Bytes from a peer cannot cause a panic here, and each packet that is not delivered has a
-//! [`DropReason`].
+//! [`Device`] is the public interface. Bytes, time and randomness are arguments; `poll_*` return
+//! datagrams and packets. Bytes from a peer cannot cause a panic here, and each packet that is not
+//! delivered has a [`DropReason`].
 //!
 //! The modules that implement WireGuard, from the outside in:
 //!

@@ -1,6 +1,7 @@
 //! The queue of datagrams for the underlay.
 //!
-//! They are stored back to back in one buffer, so that one system call can send several of the same size.
+//! They are stored back to back in one buffer, so that one system call can send several of the same
+//! size.
 
 use std::ops::Range;
 
@@ -31,7 +32,8 @@ pub(super) struct Outbox {
     next: usize,
 }
 
-/// Datagrams that one system call can send. They have the same envelope and length, and only the last may be shorter.
+/// Datagrams that one system call can send. They have the same envelope and length, and only the
+/// last may be shorter.
 struct Burst {
     envelope: Envelope,
     bytes: Range<usize>,
@@ -90,7 +92,8 @@ impl Outbox {
         self.bursts.get(self.next).is_some_and(|burst| burst.has_gossip)
     }
 
-    /// Returns the oldest datagrams that one system call can send. An empty queue reuses its buffer.
+    /// Returns the oldest datagrams that one system call can send. An empty queue reuses its
+    /// buffer.
     pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
         let Some(burst) = self.bursts.get(self.next) else {
             (self.next, self.used) = (0, 0);

@@ -1,7 +1,7 @@
 //! Path selection: where the next datagram to a peer goes. It sends nothing itself.
 //!
-//! Datagrams go to the endpoint at which the peer was last heard (roaming). While the peer is silent, they rotate through
-//! all candidates, and the peer responds on the path that works.
+//! Datagrams go to the endpoint at which the peer was last heard (roaming). While the peer is
+//! silent, they rotate through all candidates, and the peer responds on the path that works.
 //!
 //! We leave a working path if a preferred path is back (failback), or if it loses datagrams. The
 //! other path first gets a *trial*: a handshake, which tests both directions with any WireGuard.
@@ -32,11 +32,11 @@ const FAILBACK_DELAY: Duration = Duration::from_secs(30);
 /// How long an endpoint waits between two trials. A trial is a handshake, so at this interval it
 /// replaces the regular rekey, and adds no traffic.
 const TRIAL_INTERVAL: Duration = REKEY_AFTER_TIME;
-/// How long we avoid an endpoint that was losing datagrams. The time is long, because a brief trial of that endpoint often
-/// succeeds despite the loss, and would move us back.
+/// How long we avoid an endpoint that was losing datagrams. The time is long, because a brief trial
+/// of that endpoint often succeeds despite the loss, and would move us back.
 const LOSSY_HOLD_DOWN: Duration = Duration::from_secs(600);
-/// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1. So the score rises above
-/// about 9 % loss, and a short outage counts only once.
+/// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1.
+/// So the score rises above about 9 % loss, and a short outage counts only once.
 const GAP_PENALTY: u32 = 10;
 /// The loss score at which another endpoint gets a trial: after about 30 datagrams at 30 % loss.
 const LOSS_THRESHOLD: u32 = 5 * GAP_PENALTY;
@@ -58,7 +58,8 @@ pub struct Candidate {
 pub enum Origin {
     /// The endpoint is written in the configuration, or was set with `wg`.
     Configured,
-    /// The host name at this position of the configured list resolves to it. All addresses of a name rank equally.
+    /// The host name at this position of the configured list resolves to it. All addresses of a
+    /// name rank equally.
     Resolved { entry: usize },
     /// The peer was heard there, possibly by a previous worker.
     Learned,
@@ -163,7 +164,8 @@ impl PathSelector {
         self.rotation().nth(position % self.rotation_len())
     }
 
-    /// Returns the UDP endpoints in the order in which they are tried: the current one, then the other candidates.
+    /// Returns the UDP endpoints in the order in which they are tried: the current one, then the
+    /// other candidates.
     pub(super) fn rotation(&self) -> impl Iterator<Item = Endpoint> + '_ {
         let current = self.current.map(|endpoint| endpoint.address);
         let others = self.candidates.iter().filter(move |it| Some(it.address) != current);
@@ -175,7 +177,8 @@ impl PathSelector {
         self.rotation().count().max(1)
     }
 
-    /// Returns an endpoint to send a handshake initiation to, because it may be better than the current one.
+    /// Returns an endpoint to send a handshake initiation to, because it may be better than the
+    /// current one.
     pub(super) fn begin_trial(&mut self, now: Instant) -> Option<Endpoint> {
         let current = self.current?.address;
         let is_lossy = self.loss >= LOSS_THRESHOLD;
@@ -224,7 +227,8 @@ impl PathSelector {
 
     /// Replaces the candidates. The current endpoint stays if the configuration still lists it.
     ///
-    /// A learned address is tried first if it is also listed, and otherwise last: the operator may have replaced it.
+    /// A learned address is tried first if it is also listed, and otherwise last: the operator may
+    /// have replaced it.
     pub(super) fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let (learned, listed): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|it| it.origin == Origin::Learned);
@@ -301,7 +305,8 @@ impl PathSelector {
         };
     }
 
-    /// Records the transport of data or of a handshake response. Returns true if it is a new TCP connection.
+    /// Records the transport of data or of a handshake response. Returns true if it is a new TCP
+    /// connection.
     pub(super) fn heard(&mut self, now: Instant, from: &Endpoint) -> bool {
         if from.stream.is_none() {
             self.tcp.heard_by_udp = Some(now);
@@ -398,7 +403,8 @@ impl PathSelector {
         self.current
     }
 
-    /// Returns the address that `status` shows: the UDP endpoint, or else that of the TCP connection.
+    /// Returns the address that `status` shows: the UDP endpoint, or else that of the TCP
+    /// connection.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.current.or(self.tcp.connection).map(|endpoint| endpoint.address)
     }
@@ -455,7 +461,8 @@ impl PathSelector {
         self.tcp.heard_by_udp.is_some_and(|at| now < at + SILENT_AFTER)
     }
 
-    /// Returns true if the peer has just used TCP. Gaps in its counters then mean reordering or lost UDP probes.
+    /// Returns true if the peer has just used TCP. Gaps in its counters then mean reordering or
+    /// lost UDP probes.
     pub(super) fn is_mixed(&self, now: Instant) -> bool {
         self.tcp.heard_by_tcp.is_some_and(|at| now < at + IN_FLIGHT)
     }

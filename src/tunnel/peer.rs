@@ -1,7 +1,7 @@
 //! One peer: its handshakes, its transport data and its counters.
 //!
-//! [`Timers`] decides when something is due, [`PathSelector`] where a datagram goes, and [`Keyring`] under which key. This
-//! file reports events to them and builds the datagrams.
+//! [`Timers`] decides when something is due, [`PathSelector`] where a datagram goes, and
+//! [`Keyring`] under which key. This file reports events to them and builds the datagrams.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -251,7 +251,8 @@ impl Peer {
         self.counters.tx_bytes += len as u64;
     }
 
-    /// Handles a failure to send datagrams. In a handshake, the next endpoint is tried at once, if one is left.
+    /// Handles a failure to send datagrams. In a handshake, the next endpoint is tried at once, if
+    /// one is left.
     pub(super) fn send_failed(&mut self, now: Instant, datagrams: usize, bytes: usize) {
         self.counters.tx_bytes = self.counters.tx_bytes.saturating_sub(bytes as u64);
         self.drops.add(DropReason::SendFailed, datagrams);
@@ -262,7 +263,8 @@ impl Peer {
 
     /// Decrypts transport data into the next buffer for the TUN. The caller checks and queues it.
     ///
-    /// `follows_packet` is true if a packet of the same burst and session has just updated the timers and the path.
+    /// `follows_packet` is true if a packet of the same burst and session has just updated the
+    /// timers and the path.
     pub(super) fn receive_data(
         &mut self,
         cx: &mut Context<'_>,
@@ -329,9 +331,11 @@ impl Peer {
         Ok(opened)
     }
 
-    /// Starts a handshake, because the peer reuses counters. Each reuse endangers the contents of both datagrams.
+    /// Starts a handshake, because the peer reuses counters. Each reuse endangers the contents of
+    /// both datagrams.
     ///
-    /// Anyone can fake that by replaying old datagrams, so the current session stays in use meanwhile.
+    /// Anyone can fake that by replaying old datagrams, so the current session stays in use
+    /// meanwhile.
     #[cold]
     fn replace_session(&mut self, cx: &mut Context<'_>) {
         if self.timers.is_session_replaceable(cx.now) {
@@ -339,7 +343,8 @@ impl Peer {
         }
     }
 
-    /// Handles a datagram of an older session. If it comes from another address, two hosts may share the key.
+    /// Handles a datagram of an older session. If it comes from another address, two hosts may
+    /// share the key.
     #[cold]
     fn detect_duplicate_key(&mut self, now: Instant, from: Endpoint) {
         let Some(current) = self.path.udp_endpoint().filter(|it| it.address != from.address) else {
@@ -410,7 +415,8 @@ impl Peer {
         self.initiate_at(cx, connection);
     }
 
-    /// Starts a handshake if the session is missing, or if we initiated it and it is older than `max_age`.
+    /// Starts a handshake if the session is missing, or if we initiated it and it is older than
+    /// `max_age`.
     ///
     /// `max_age` is at least [`REKEY_AFTER_TIME`].
     fn keep_fresh(&mut self, cx: &mut Context<'_>, max_age: Duration) {
@@ -476,7 +482,8 @@ impl Peer {
         if self.keys.has_two_public_keys()
             && (self.timers.is_silent(cx.now) || !self.has_session(cx.now))
         {
-            // The peer may have rotated its key, and responds only to the initiation for the right one.
+            // The peer may have rotated its key, and responds only to the initiation for the right
+            // one.
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
         self.path.attempted();
@@ -583,7 +590,8 @@ impl Peer {
             self.resend.hold();
             cx.probes.tunnel_interrupted(cx.id);
         }
-        // Do not roam until data arrives: just after our start, an attacker can replay an old initiation.
+        // Do not roam until data arrives: just after our start, an attacker can replay an old
+        // initiation.
         self.received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
         self.queue(cx, from, Ecn::NotCapable, len);
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
@@ -598,7 +606,8 @@ impl Peer {
         Ok(())
     }
 
-    /// Sends a second response, under the other preshared key: an initiation does not show which one the peer has.
+    /// Sends a second response, under the other preshared key: an initiation does not show which
+    /// one the peer has.
     fn respond_again(&mut self, cx: &mut Context<'_>, from: Endpoint, initiation: &[u8]) {
         let Some(sessions) = self.keys.sessions_mut() else { return };
         if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
@@ -624,7 +633,8 @@ impl Peer {
         self.want_handshake(cx);
     }
 
-    /// Handles a session that is ready for packets: a new one, or one that the peer has begun to use.
+    /// Handles a session that is ready for packets: a new one, or one that the peer has begun to
+    /// use.
     fn established(&mut self, cx: &mut Context<'_>) {
         self.keys.confirm();
         let sessions = self.keys.sessions();
@@ -668,7 +678,8 @@ impl Peer {
         self.keys.set_standby(key);
     }
 
-    /// Ends every session and handshake. `allocate` returns an unused upper part for receiver indices.
+    /// Ends every session and handshake. `allocate` returns an unused upper part for receiver
+    /// indices.
     pub(super) fn renew_sessions(
         &mut self,
         now: Instant,
@@ -737,7 +748,8 @@ impl Peer {
         }
     }
 
-    /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if ours do not.
+    /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if
+    /// ours do not.
     fn send_report(&mut self, cx: &mut Context<'_>) {
         let Some(connection) = self.path.connection() else { return };
         self.unconnected_since = cx.now;
@@ -770,7 +782,8 @@ impl Peer {
         self.check_transport(cx);
     }
 
-    /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have lost it.
+    /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have
+    /// lost it.
     ///
     /// If we leave TCP only because the connection has stalled, UDP may still be blocked. The
     /// gossip then waits for a successful handshake, because it can be resent only a few times.

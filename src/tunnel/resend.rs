@@ -1,8 +1,9 @@
-//! The resend buffer: keeps gossip that a peer may have missed, and releases it when the peer is back.
+//! The resend buffer: keeps gossip that a peer may have missed, and releases it when the peer is
+//! back.
 //!
-//! memberlist sends each message about three times within half a second, and then relies on the next push/pull, up to 60 s
-//! later. hushwire acknowledges each packet within 200 ms, if necessary by a keepalive, so unacknowledged gossip was lost.
-//! On a healthy link, nothing is sent twice.
+//! memberlist sends each message about three times within half a second, and then relies on the
+//! next push/pull, up to 60 s later. hushwire acknowledges each packet within 200 ms, if necessary
+//! by a keepalive, so unacknowledged gossip was lost. On a healthy link, nothing is sent twice.
 //!
 //! In a one-way outage, the peer receives nothing but still sends, and its datagrams look like
 //! acknowledgements. After a few seconds it starts a handshake, from which we learn that the recent
@@ -30,9 +31,11 @@ const ACK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long acknowledged gossip is kept after it was last sent, in case the acknowledgement was
 /// false. This covers a one-way outage that is long enough to get a member marked as failed.
 const HISTORY_TTL: Duration = Duration::from_secs(10);
-/// Packets kept for one peer: more than a cluster sends in 30 s of gossip at full rate, every 200 ms.
+/// Packets kept for one peer: more than a cluster sends in 30 s of gossip at full rate, every
+/// 200 ms.
 const MAX_PACKETS: usize = 512;
-/// How often a packet is resent. The path may fail again just after it has recovered, and so may its fallback.
+/// How often a packet is resent. The path may fail again just after it has recovered, and so may
+/// its fallback.
 const MAX_RESENDS: u8 = 3;
 /// Packets that are resent together: a third of what a socket buffer of Linux's default size holds.
 const BATCH_LEN: usize = 32;
@@ -128,7 +131,8 @@ impl ResendBuffer {
     ///
     /// If the oldest has waited for longer than [`ACK_TIMEOUT`], they all count as lost instead.
     ///
-    /// `has_gap` is true while earlier datagrams of the peer are missing: ours may have been lost with them.
+    /// `has_gap` is true while earlier datagrams of the peer are missing: ours may have been lost
+    /// with them.
     pub(super) fn acknowledge(&mut self, now: Instant, has_gap: bool) {
         let Some(oldest) = self.pending.front() else { return };
         if now.saturating_duration_since(oldest.sent) > ACK_TIMEOUT {
@@ -167,7 +171,8 @@ impl ResendBuffer {
         self.mark_lost();
     }
 
-    /// Holds all recent and further packets until [`Self::release`], because the peer may receive nothing.
+    /// Holds all recent and further packets until [`Self::release`], because the peer may receive
+    /// nothing.
     pub(super) fn hold(&mut self) {
         self.rewind();
         self.state = State::Held;
@@ -237,7 +242,8 @@ impl ResendBuffer {
 
     /// Discards what is too old to resend. Call this about once a second.
     pub(super) fn expire(&mut self, now: Instant) {
-        // However short `max_age` is, a packet that still waits for its acknowledgement is not lost.
+        // However short `max_age` is, a packet that still waits for its acknowledgement is not
+        // lost.
         self.discard_older_than(now, self.max_age.max(ACK_TIMEOUT));
         self.trim_history(now);
     }
@@ -247,9 +253,11 @@ impl ResendBuffer {
         self.expired
     }
 
-    /// Returns the packets that may not have arrived, each with the time at which Alertmanager sent it.
+    /// Returns the packets that may not have arrived, each with the time at which Alertmanager sent
+    /// it.
     ///
-    /// They include the acknowledged ones of the last seconds: an outage in one direction may not have shown yet.
+    /// They include the acknowledged ones of the last seconds: an outage in one direction may not
+    /// have shown yet.
     pub(super) fn recent(&self) -> impl Iterator<Item = (Instant, &[u8])> {
         let history = self.history.iter().filter(|entry| !names_receiver(&entry.packet));
         let entries = history.chain(&self.due).chain(&self.pending);

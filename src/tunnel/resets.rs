@@ -1,4 +1,5 @@
-//! Ends the local Alertmanager's connection attempts to an unreachable peer, for each of which it would wait 10 s.
+//! Ends the local Alertmanager's connection attempts to an unreachable peer, for each of which it
+//! would wait 10 s.
 //!
 //! - At its start, Alertmanager serves no API until it has tried to join each peer. So the first
 //!   attempt to each peer is ended after a grace period, which runs for all peers at once.
@@ -44,7 +45,8 @@ const CONNECT_TIME: Duration = Duration::from_millis(5);
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an attempt is tracked after its last SYN. By then, Alertmanager has given it up.
 const ATTEMPT_TTL: Duration = Duration::from_secs(10);
-/// Attempts that are tracked for one peer. A forgotten SYN is tracked again when it is retransmitted.
+/// Attempts that are tracked for one peer. A forgotten SYN is tracked again when it is
+/// retransmitted.
 const MAX_ATTEMPTS: usize = 64;
 
 /// What is known about the tunnel to a peer.
@@ -61,7 +63,8 @@ pub(super) enum LinkState {
     Up(Instant),
     /// The peer has not used the session of its last initiation yet.
     Unconfirmed,
-    /// Our initiations have had no response since this time. Silence alone proves nothing: another WireGuard may be idle.
+    /// Our initiations have had no response since this time. Silence alone proves nothing: another
+    /// WireGuard may be idle.
     Unanswered(Instant),
     /// The peer has sent initiations since this time, and does not receive our responses.
     OneDirection(Instant),
@@ -86,7 +89,8 @@ impl Link {
 pub(super) struct Cluster {
     /// The tunnels to the other members.
     pub(super) others: Vec<Link>,
-    /// True if the local member's state exchanges repair a lost message before another member would notify.
+    /// True if the local member's state exchanges repair a lost message before another member would
+    /// notify.
     pub(super) exchanges_frequently: bool,
 }
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::timers::{REJECT_AFTER_TIME, REKEY_AFTER_TIME};
 
-/// Consecutive refused datagrams that indicate a desynchronized peer. Anyone can replay a single one.
+/// Consecutive refused datagrams that indicate a desynchronized peer. Anyone can replay a single
+/// one.
 const DESYNC_THRESHOLD: u32 = 3;
 
 /// One session: its local index, its age, its role.
@@ -73,7 +74,8 @@ pub(super) struct Received {
 /// How long the peer took to respond to an initiation.
 pub(super) struct RoundTrip {
     pub(super) time: Duration,
-    /// False if the initiation was sent several times: any of them may have been the one that arrived.
+    /// False if the initiation was sent several times: any of them may have been the one that
+    /// arrived.
     pub(super) is_exact: bool,
 }
 

@@ -1,16 +1,18 @@
-//! Handshakes and sessions of one peer. `Tunn` of boringtun does the cryptography, and no other file uses it. peer.rs
-//! decides when a handshake starts.
+//! Handshakes and sessions of one peer. `Tunn` of boringtun does the cryptography, and no other
+//! file uses it. peer.rs decides when a handshake starts.
 //!
 //! `Tunn` reads the clock itself and has its own timers. This file keeps both under our control:
 //!
-//! - `Tunn` reads the clock only in `update_timers`, and uses that time until the next call. [`Sessions`] calls it just
-//!   before a handshake message and when sessions expire, never periodically.
+//! - `Tunn` reads the clock only in `update_timers`, and uses that time until the next call.
+//!   [`Sessions`] calls it just before a handshake message and when sessions expire, never
+//!   periodically.
 //! - `update_timers` gets a buffer that is too small for an initiation, so `Tunn` cannot start a
 //!   handshake by itself.
-//! - [`Sessions`] measures the ages of sessions itself, and neither uses nor accepts one that is older than 180 s.
+//! - [`Sessions`] measures the ages of sessions itself, and neither uses nor accepts one that is
+//!   older than 180 s.
 //!
-//! `Tunn` does not wipe its keys. Its memory is wiped completely when it is dropped; until then, the keys of an expired
-//! session stay there until new ones overwrite them.
+//! `Tunn` does not wipe its keys. Its memory is wiped completely when it is dropped; until then,
+//! the keys of an expired session stay there until new ones overwrite them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,7 +32,8 @@ use super::timers::REKEY_TIMEOUT;
 use super::timestamp;
 use crate::sys::locked::{Locked, wipe_stack};
 
-/// Sessions that `Tunn` keeps (`N_SESSIONS` there). A session is stored at its index modulo this number.
+/// Sessions that `Tunn` keeps (`N_SESSIONS` there). A session is stored at its index modulo this
+/// number.
 const SESSIONS: usize = 8;
 
 /// Our own key pair, which the sessions with all peers use.
@@ -95,7 +98,8 @@ impl Identity {
         }
     }
 
-    /// Returns the sender of an initiation. Check mac1 first: this takes a Curve25519 multiplication.
+    /// Returns the sender of an initiation. Check mac1 first: this takes a Curve25519
+    /// multiplication.
     pub(super) fn initiator(&self, initiation: &[u8]) -> Result<PublicKey, DropReason> {
         let Ok(Packet::HandshakeInit(packet)) = Tunn::parse_incoming_packet(initiation) else {
             return Err(DropReason::MalformedMessage);
@@ -213,8 +217,8 @@ impl Sessions {
         self.current.filter(|session| now < session.usable_until)
     }
 
-    /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). The response to the one before it is
-    /// still accepted.
+    /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). The response to
+    /// the one before it is still accepted.
     ///
     /// With `retransmit`, an unanswered initiation that is younger than [`REKEY_TIMEOUT`] is
     /// written again instead of a new one. That gives a slow peer more time to respond.
@@ -245,7 +249,8 @@ impl Sessions {
         Some(INITIATION_LEN)
     }
 
-    /// Writes the response to a handshake initiation to `out`. The new session seals once the initiator has used it.
+    /// Writes the response to a handshake initiation to `out`. The new session seals once the
+    /// initiator has used it.
     pub(super) fn respond(
         &mut self,
         now: Instant,
@@ -269,8 +274,8 @@ impl Sessions {
         Ok(len)
     }
 
-    /// Handles a handshake response: the new session seals from now on. Writes the keepalive that confirms it
-    /// to `out`.
+    /// Handles a handshake response: the new session seals from now on. Writes the keepalive that
+    /// confirms it to `out`.
     pub(super) fn finish(
         &mut self,
         now: Instant,
@@ -317,8 +322,8 @@ impl Sessions {
         }
     }
 
-    /// Encrypts a padded packet, or a keepalive if it is empty, into `out`. Returns `None` without a usable
-    /// session.
+    /// Encrypts a padded packet, or a keepalive if it is empty, into `out`. Returns `None` without
+    /// a usable session.
     ///
     /// `out` must be [`DATA_OVERHEAD`] bytes longer, and at least [`INITIATION_LEN`].
     pub(super) fn seal(&mut self, now: Instant, packet: &[u8], out: &mut [u8]) -> Option<usize> {
@@ -333,8 +338,8 @@ impl Sessions {
         }
     }
 
-    /// Returns true if the peer sends with counters that it has used before, or in a session that has ended: it was
-    /// probably resumed from a memory snapshot.
+    /// Returns true if the peer sends with counters that it has used before, or in a session that
+    /// has ended: it was probably resumed from a memory snapshot.
     pub(super) fn is_desynchronized(&self) -> bool {
         self.refused.is_conclusive()
     }
@@ -463,8 +468,8 @@ impl Sessions {
     /// Seals with this session from now on, unless it is older than the current one (as
     /// `Tunn::set_current_session`).
     ///
-    /// Returns true if it is newer. After simultaneous handshakes, two sessions of the same age are in use, one
-    /// for each direction, and switching between them does not count.
+    /// Returns true if it is newer. After simultaneous handshakes, two sessions of the same age are
+    /// in use, one for each direction, and switching between them does not count.
     fn switch_to(&mut self, session: Session) -> bool {
         let newer = self.current.is_none_or(|current| session.at > current.at);
         if self.current.is_none_or(|current| session.at >= current.at) {

@@ -1,7 +1,7 @@
 //! A symptom of a peer: its cause, the end of the tunnel that is at fault, and a detail.
 //!
-//! Nothing here lists causes. A row with `trouble:` in [`crate::cause`] and its detector are enough for a symptom to reach
-//! the log, the status, the metrics, the outage log and the other machines.
+//! Nothing here lists causes. A row with `trouble:` in [`crate::cause`] and its detector are enough
+//! for a symptom to reach the log, the status, the metrics, the outage log and the other machines.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,7 +35,8 @@ pub(super) enum Detail {
 }
 
 impl Symptom {
-    /// Returns a symptom without a detail. The row of the cause needs a trouble label for this side.
+    /// Returns a symptom without a detail. The row of the cause needs a trouble label for this
+    /// side.
     pub(crate) const fn new(cause: Cause, side: Side) -> Self {
         Self { cause, side, detail: None }
     }

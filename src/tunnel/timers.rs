@@ -2,9 +2,9 @@
 //!
 //! peer.rs reports each event, and does what is due. Nothing here sends a datagram.
 //!
-//! The schedule follows section 6 of the WireGuard paper and drivers/net/wireguard/timers.c. Two things are faster,
-//! because memberlist marks a silent member as failed after 4 s: the first retries of a handshake, and in a device with
-//! gossip also keepalives and acknowledgements.
+//! The schedule follows section 6 of the WireGuard paper and drivers/net/wireguard/timers.c. Two
+//! things are faster, because memberlist marks a silent member as failed after 4 s: the first
+//! retries of a handshake, and in a device with gossip also keepalives and acknowledgements.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 pub(super) const REJECT_AFTER_TIME: Duration = Duration::from_secs(180);
 /// The initiator of a session starts the next handshake when it sends after this age (section 6.2).
 pub(super) const REKEY_AFTER_TIME: Duration = Duration::from_secs(120);
-/// An initiator that only receives starts the next handshake after this age, before the session expires (section 6.2).
+/// An initiator that only receives starts the next handshake after this age, before the session
+/// expires (section 6.2).
 pub(super) const REKEY_AFTER_TIME_RECEIVING: Duration =
     REJECT_AFTER_TIME.saturating_sub(KEEPALIVE_TIMEOUT).saturating_sub(REKEY_TIMEOUT);
 /// The age at which a session is discarded. The extra second is for boringtun, which discards only
@@ -69,8 +70,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time within which a device with gossip acknowledges data. It is short, because the sender
 /// takes unacknowledged gossip for lost.
 const ACK_DELAY: Duration = Duration::from_millis(200);
-/// Seconds between keepalives to the peers of a device with gossip. They show within seconds that a peer is gone, and
-/// NAT does not forget its mappings.
+/// Seconds between keepalives to the peers of a device with gossip. They show within seconds that a
+/// peer is gone, and NAT does not forget its mappings.
 const HEARTBEAT: u16 = 1;
 /// A peer that has sent nothing for this time may be unreachable.
 pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1250);
@@ -81,7 +82,8 @@ pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1250);
 const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
 /// The silence after which at least two of the peer's keepalives, one each second, are missing.
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
-/// The time without a datagram after which a handshake tests whether the peer is there, in a device with gossip.
+/// The time without a datagram after which a handshake tests whether the peer is there, in a device
+/// with gossip.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The silence after which a peer counts as down if there is no path to send a handshake on.
 ///
@@ -103,8 +105,9 @@ const REPORT_LEAD: Duration = Duration::from_millis(200);
 
 /// How long we wait for a datagram that later ones have overtaken, before it counts as lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
-/// Delay between the first and second repetition of lost gossip. After an outage, the kernel may still drop
-/// packets to a neighbour that did not answer ARP (net/core/neighbour.c, `neigh_timer_handler`).
+/// Delay between the first and second repetition of lost gossip. After an outage, the kernel may
+/// still drop packets to a neighbour that did not answer ARP (net/core/neighbour.c,
+/// `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
 /// Interval between the batches of a resend. A full buffer takes 150 ms.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -212,7 +215,8 @@ impl Timers {
 
     // Events. Each one sets or clears timers.
 
-    /// Handles a new interval of persistent keepalives, in seconds; 0 turns them off. The first one is sent at once.
+    /// Handles a new interval of persistent keepalives, in seconds; 0 turns them off. The first one
+    /// is sent at once.
     pub(super) fn keepalive_changed(&mut self, now: Instant, seconds: u16) {
         let was_off = self.persistent_keepalive == 0;
         self.persistent_keepalive = seconds;
@@ -231,7 +235,8 @@ impl Timers {
         self.clear(Timer::Unconfirmed);
     }
 
-    /// Handles new sockets: a waiting handshake and a keepalive are due at once (kernel: device.c, `wg_open`).
+    /// Handles new sockets: a waiting handshake and a keepalive are due at once (kernel: device.c,
+    /// `wg_open`).
     pub(super) fn sockets_opened(&mut self, now: Instant) {
         if self.persistent_keepalive != 0 {
             self.set(Timer::PersistentKeepalive, now);
@@ -242,7 +247,8 @@ impl Timers {
         }
     }
 
-    /// Handles a reset of the source address, which the kernel chooses again. The next keepalives tell the peer.
+    /// Handles a reset of the source address, which the kernel chooses again. The next keepalives
+    /// tell the peer.
     pub(super) fn source_changed(&mut self, now: Instant) {
         self.source_changes_until = Some(now + SOURCE_CHANGE);
     }
@@ -295,7 +301,8 @@ impl Timers {
         self.unanswered_initiations = self.unanswered_initiations.saturating_add(1);
     }
 
-    /// Handles a datagram that was not sent. In a handshake, the next address is tried at once, if one is left.
+    /// Handles a datagram that was not sent. In a handshake, the next address is tried at once, if
+    /// one is left.
     pub(super) fn send_failed(&mut self, now: Instant, addresses: usize) {
         if self.is_set(Timer::Retry) && (self.attempts as usize) < addresses {
             self.set(Timer::Retry, now);
@@ -391,7 +398,8 @@ impl Timers {
         }
     }
 
-    /// Handles transport data of the peer: a packet or a keepalive. Returns how long it had sent nothing.
+    /// Handles transport data of the peer: a packet or a keepalive. Returns how long it had sent
+    /// nothing.
     pub(super) fn heard(&mut self, now: Instant, is_keepalive: bool) -> Pause {
         let is_away = self.last_heard.is_some_and(|at| now >= at + AWAY_AFTER);
         let pause = if is_away {
@@ -446,7 +454,8 @@ impl Timers {
         self.set(Timer::Batch, now + BATCH_INTERVAL);
     }
 
-    /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them to a silent peer.
+    /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them
+    /// to a silent peer.
     pub(super) fn restart_keepalive(&mut self, now: Instant, has_session: bool) {
         if self.persistent_keepalive == 0 {
             return;
@@ -509,7 +518,8 @@ impl Timers {
         self.has_gossip && self.is_silent(now) && !self.is_passive()
     }
 
-    /// Returns true if the peer sends nothing by itself, like other WireGuard implementations when idle.
+    /// Returns true if the peer sends nothing by itself, like other WireGuard implementations when
+    /// idle.
     fn is_passive(&self) -> bool {
         self.only_responses >= PASSIVE_THRESHOLD
     }

@@ -1,7 +1,7 @@
 //! Compares the shell completions in `config/completions/` with the command line.
 //!
-//! The generator is a dependency of this test only, not of the program. After a change of the command line, run
-//! `UPDATE_GOLDEN=1 cargo test --test cli completions` and review `git diff`.
+//! The generator is a dependency of this test only, not of the program. After a change of the
+//! command line, run `UPDATE_GOLDEN=1 cargo test --test cli completions` and review `git diff`.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Loads every `config_errors/*.toml`, runs `hushwire check` on every `config_files/*.toml`, and compares the errors
-//! and the output with the `.txt` of the same name.
+//! Loads every `config_errors/*.toml`, runs `hushwire check` on every `config_files/*.toml`, and
+//! compares the errors and the output with the `.txt` of the same name.
 //!
 //! Operators read these texts, so review each change. To accept new texts, run
 //! `UPDATE_GOLDEN=1 cargo test --test cli config_errors` and review `git diff`.

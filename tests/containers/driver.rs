@@ -42,7 +42,8 @@ fn stock_container_joins_on_every_start() {
     member.sees_joining("docker run", run);
     assert_eq!(docker.inspect("am", "{{.HostConfig.Sysctls}} {{.HostConfig.CapAdd}}"), "map[] []");
     assert!(docker.inside("am", "nft", &["list", "tables"]).contains("inet hushwire_hush0"));
-    // Alertmanager gossips before its API answers. Until then, a claim that was not checked begins with "-".
+    // Alertmanager gossips before its API answers. Until then, a claim that was not checked begins
+    // with "-".
     wait_for("`hushwire doctor` to find nothing", seconds(20), || {
         let diagnosis = tunnel.hushwire("doctor", &[]);
         let text = String::from_utf8_lossy(&diagnosis.stdout);
@@ -132,7 +133,8 @@ fn container_rejoins_after_a_restart_of_docker() {
     });
 }
 
-/// An old container with `--restart always` comes back when Docker starts, at the same moment as the new one.
+/// An old container with `--restart always` comes back when Docker starts, at the same moment as
+/// the new one.
 #[test]
 fn one_of_two_containers_runs_after_a_restart_of_docker() {
     let machine = Machine::new("machine1");
@@ -211,7 +213,8 @@ fn ask(machine: &Machine, name: &str, body: &str) -> String {
     answer
 }
 
-/// hushwire 0.1 leaves the interface and its routing rules in the container, and no file that names the container.
+/// hushwire 0.1 leaves the interface and its routing rules in the container, and no file that names
+/// the container.
 #[test]
 fn upgrade_takes_over_the_interface_in_a_container() {
     let machine = Machine::new("machine1");

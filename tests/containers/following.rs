@@ -1,4 +1,5 @@
-//! `netns = "docker:NAME"`: hushwire on the machine follows a container of Docker or podman over its restarts.
+//! `netns = "docker:NAME"`: hushwire on the machine follows a container of Docker or podman over
+//! its restarts.
 
 use crate::Member;
 use crate::operator::Operator;

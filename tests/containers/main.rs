@@ -11,7 +11,8 @@
 //!   +------------------------------------+        +-------------------------------+
 //! ```
 //!
-//! `scripts/test.sh --all` runs this suite as root. scripts/unstable.sh does so with a newer Docker, first in `PATH`.
+//! `scripts/test.sh --all` runs this suite as root. scripts/unstable.sh does so with a newer
+//! Docker, first in `PATH`.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 

@@ -1,4 +1,5 @@
-//! An operator who types the commands of a page on a machine. The files that they write never reach the host.
+//! An operator who types the commands of a page on a machine. The files that they write never reach
+//! the host.
 
 use std::fs;
 use std::path::Path;

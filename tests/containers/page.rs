@@ -1,4 +1,5 @@
-//! The commands and files of the guides in config/docker, as printed. `attach` needs systemd, and is in tests/boot.
+//! The commands and files of the guides in config/docker, as printed. `attach` needs systemd, and
+//! is in tests/boot.
 
 use crate::operator::Operator;
 use crate::podman::Podman;

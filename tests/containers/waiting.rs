@@ -1,5 +1,5 @@
-//! Docker while hushwire is stopped or cannot work. systemd-socket-activate does what hushwire-docker.socket does: it
-//! holds the socket, and starts hushwire for a question.
+//! Docker while hushwire is stopped or cannot work. systemd-socket-activate does what
+//! hushwire-docker.socket does: it holds the socket, and starts hushwire for a question.
 
 use std::fs;
 
@@ -61,7 +61,8 @@ fn container_starts_while_hushwire_is_stopped_misconfigured_or_without_its_port(
         hushwire.log().contains("the UDP port is free").then_some(())
     });
 
-    // Without its key, hushwire does not know its address. Docker hears the reason, and starts other containers.
+    // Without its key, hushwire does not know its address. Docker hears the reason, and starts
+    // other containers.
     let [key, away] = ["private.key", "away.key"].map(|name| files.path().join(name));
     fs::rename(&key, &away).expect("a key");
     docker.cli(&["stop", "am"]);
@@ -72,7 +73,8 @@ fn container_starts_while_hushwire_is_stopped_misconfigured_or_without_its_port(
     assert!(said.contains("hushwire: it cannot start: "), "{said}");
     docker.cli(&["run", "--rm", ALERTMANAGER, "--version"]);
 
-    // hushwire-containers.service starts containers that failed, and none that somebody has stopped.
+    // hushwire-containers.service starts containers that failed, and none that somebody has
+    // stopped.
     fs::rename(&away, &key).expect("a key");
     wait_for("the end of hushwire", seconds(20), || hushwire.ended());
     let _hushwire = hold_socket(&machine, &config);

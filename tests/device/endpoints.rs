@@ -59,7 +59,8 @@ struct Net {
 }
 
 impl Net {
-    /// Returns two machines that know both addresses of each other, with a session between the first ones.
+    /// Returns two machines that know both addresses of each other, with a session between the
+    /// first ones.
     fn new() -> Self {
         let mut wire = Wire::with(Some(gossip()));
         let (a, b, now) = (&mut wire.a, &mut wire.b, wire.now);
@@ -148,8 +149,8 @@ impl Net {
         if side == 0 { &mut self.wire.a } else { &mut self.wire.b }
     }
 
-    /// Transmits the datagrams of a machine. They leave from the address at which the peer was heard, else by the
-    /// uplink of their destination.
+    /// Transmits the datagrams of a machine. They leave from the address at which the peer was
+    /// heard, else by the uplink of their destination.
     fn carry(&mut self, side: usize) {
         let own = addresses(side as u8 + 1);
         let mut sent = Vec::new();

@@ -1,4 +1,5 @@
-//! The WireGuard device in memory, without sockets or a TUN. tests/time has what needs a virtual clock.
+//! The WireGuard device in memory, without sockets or a TUN. tests/time has what needs a virtual
+//! clock.
 
 mod allocations;
 #[path = "../support/counting.rs"]

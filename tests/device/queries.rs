@@ -1,4 +1,5 @@
-//! Queries between peers, in memory: who gets a response, and what a peer with a valid key cannot do.
+//! Queries between peers, in memory: who gets a response, and what a peer with a valid key cannot
+//! do.
 
 use std::time::{Duration, Instant};
 
@@ -74,7 +75,8 @@ impl Net {
         self.settle();
     }
 
-    /// Returns the requests that a machine has received: who asks, the number, and the longest response.
+    /// Returns the requests that a machine has received: who asks, the number, and the longest
+    /// response.
     fn requests(&mut self, machine: usize) -> Vec<(PublicKey, u64, usize)> {
         let events =
             self.stations[machine].events.extract_if(.., |it| matches!(it, Event::Question { .. }));
@@ -224,7 +226,8 @@ fn flood_of_requests_is_rate_limited() {
     }
 }
 
-/// Anything that a peer sends in the form of requests and responses costs this machine no more bytes than the peer.
+/// Anything that a peer sends in the form of requests and responses costs this machine no more
+/// bytes than the peer.
 #[test]
 fn random_requests_never_make_a_machine_send_more_than_it_receives() {
     let mut net = Net::new();

@@ -133,7 +133,8 @@ impl Star {
 #[test]
 fn thousand_peers_connect_and_idle_hub_sleeps() {
     let mut star = Star::new();
-    // So many simultaneous handshakes exceed the limit without cookies. The other peers repeat theirs with a cookie.
+    // So many simultaneous handshakes exceed the limit without cookies. The other peers repeat
+    // theirs with a cookie.
     star.pass(Duration::from_secs(2));
     assert_eq!(star.established(), PEERS as usize);
     for n in 1..=PEERS {

@@ -1,4 +1,5 @@
-//! Two devices in memory. Handshake schedules and outages are tested in tests/time, which has its own clock.
+//! Two devices in memory. Handshake schedules and outages are tested in tests/time, which has its
+//! own clock.
 
 use std::mem::replace;
 use std::time::{Duration, SystemTime};
@@ -199,8 +200,8 @@ fn unsendable_packet_is_counted_by_reason() {
     assert_eq!(wire.a.dropped(wire.now, DropReason::NoEndpoint), 1);
 }
 
-/// If a peer's allowed IPs and routes contain its endpoint, each datagram returns through the TUN, to be sealed again
-/// and again.
+/// If a peer's allowed IPs and routes contain its endpoint, each datagram returns through the TUN,
+/// to be sealed again and again.
 #[test]
 fn own_datagram_from_the_tun_is_dropped() {
     let mut wire = Wire::connected();
@@ -304,8 +305,8 @@ fn hostile_datagrams_are_dropped_and_counted() {
     assert!(wire.both_directions(), "seed {seed}");
 }
 
-/// A machine that was started from a snapshot of its memory does that. Two copies prove nothing, and a session is replaced
-/// every 10 s at most: anyone can repeat old datagrams.
+/// A machine that was started from a snapshot of its memory does that. Two copies prove nothing,
+/// and a session is replaced every 10 s at most: anyone can repeat old datagrams.
 #[test]
 fn counters_that_are_used_again_cause_a_handshake() {
     let mut wire = Wire::gossiping();
@@ -378,9 +379,11 @@ fn two_sessions_that_stay_in_use_are_a_copy_unless_both_addresses_are_configured
     }
 }
 
-/// Two pods dial each other's Service, and arrive with their own addresses, so each has two paths to the other.
+/// Two pods dial each other's Service, and arrive with their own addresses, so each has two paths
+/// to the other.
 ///
-/// After crossed handshakes, they can disagree on which session is newer. Crossed gossip keeps swapping their paths.
+/// After crossed handshakes, they can disagree on which session is newer. Crossed gossip keeps
+/// swapping their paths.
 #[test]
 fn peer_that_alternates_between_two_paths_is_no_copy() {
     const OVERLAY: [&str; 2] = ["10.99.0.1", "10.99.0.2"];
@@ -536,7 +539,8 @@ fn peer_without_a_route_is_named_unless_one_address_has_one() {
     }
 }
 
-/// The hosts file of an image can name the image itself, and an address can be copied from the wrong line.
+/// The hosts file of an image can name the image itself, and an address can be copied from the
+/// wrong line.
 #[test]
 fn endpoint_that_leads_to_this_machine_is_named() {
     let mut wire = Wire::with(Some(gossip()));

@@ -1,4 +1,5 @@
-//! Checks that the examples for Kubernetes agree with each other, and the alerts in `config/prometheus`.
+//! Checks that the examples for Kubernetes agree with each other, and the alerts in
+//! `config/prometheus`.
 //!
 //! scripts/kubernetes.sh runs the examples in real clusters.
 
@@ -54,7 +55,8 @@ fn launcher_wait(container: &Yaml<'_>) -> i64 {
     seconds.expect("--wait").parse().expect("seconds")
 }
 
-/// Returns the earliest second at which a liveness probe kills a container, with the defaults of Kubernetes.
+/// Returns the earliest second at which a liveness probe kills a container, with the defaults of
+/// Kubernetes.
 fn earliest_kill(probe: &Yaml<'_>) -> i64 {
     let get =
         |key, default| probe.as_mapping_get(key).and_then(Yaml::as_integer).unwrap_or(default);
@@ -109,7 +111,8 @@ fn pages_name_the_files_of_this_release() {
     }
 }
 
-/// Without `--version`, Helm takes the latest chart. The stand-ins of scripts/kubernetes.sh have only one version.
+/// Without `--version`, Helm takes the latest chart. The stand-ins of scripts/kubernetes.sh have
+/// only one version.
 #[test]
 fn commands_pin_the_version_of_the_community_charts() {
     let text = PAGES.concat().replace("\\\n", " ");
@@ -122,7 +125,8 @@ fn commands_pin_the_version_of_the_community_charts() {
     }
 }
 
-/// scripts/kubernetes.sh finds its commands by name. Helm shows the chart's own page, which has no names.
+/// scripts/kubernetes.sh finds its commands by name. Helm shows the chart's own page, which has no
+/// names.
 #[test]
 fn every_shell_block_has_a_name() {
     let text = PAGES.iter().filter(|page| page.contains("<!--")).copied().collect::<String>();
@@ -141,7 +145,8 @@ fn entries<'a>(node: &'a Yaml<'a>, list: &str) -> Vec<&'a Yaml<'a>> {
     own.chain(children.flat_map(|child| entries(child, list))).collect()
 }
 
-/// Argo CD compares a custom resource's list as a whole, so a default inside it keeps the Application out of sync.
+/// Argo CD compares a custom resource's list as a whole, so a default inside it keeps the
+/// Application out of sync.
 #[test]
 fn lists_spell_out_what_the_api_server_would_add() {
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");

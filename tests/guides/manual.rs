@@ -1,4 +1,5 @@
-//! Checks that the manual pages list the commands, options, keys and environment variables of the program.
+//! Checks that the manual pages list the commands, options, keys and environment variables of the
+//! program.
 //!
 //! scripts/test.sh checks the format of the pages (mandoc, man) and the units (systemd-analyze).
 
@@ -86,7 +87,8 @@ fn program_manual_is_complete() {
     }
 }
 
-/// Returns the variables that any file of `src/` reads, by `std::env` or by the functions of `cli/environment.rs`.
+/// Returns the variables that any file of `src/` reads, by `std::env` or by the functions of
+/// `cli/environment.rs`.
 fn environment_variables() -> BTreeSet<String> {
     let is_name = |word: &&str| {
         !word.is_empty() && word.bytes().all(|c| matches!(c, b'A'..=b'Z' | b'0'..=b'9' | b'_'))

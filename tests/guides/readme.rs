@@ -1,6 +1,7 @@
 //! Checks the READMEs and the map of the code in src/lib.rs.
 //!
-//! The quick start runs in a temporary directory. It makes new keys, which differ from the printed ones.
+//! The quick start runs in a temporary directory. It makes new keys, which differ from the printed
+//! ones.
 
 use std::collections::BTreeSet;
 use std::fs;

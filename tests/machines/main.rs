@@ -1,10 +1,13 @@
-//! Tests with real processes in network namespaces, real Alertmanagers, and other WireGuard implementations.
-//! `scripts/test.sh` runs most of them, and with `--all` the rest. They need root or a user namespace.
+//! Tests with real processes in network namespaces, real Alertmanagers, and other WireGuard
+//! implementations. `scripts/test.sh` runs most of them, and with `--all` the rest. They need root
+//! or a user namespace.
 //!
-//! They are one test program, so that tests that mostly wait (a rekey takes two minutes) run in parallel with the
-//! others. Rules that can be tested at a lower level are tested in `src/` and `tests/`.
+//! They are one test program, so that tests that mostly wait (a rekey takes two minutes) run in
+//! parallel with the others. Rules that can be tested at a lower level are tested in `src/` and
+//! `tests/`.
 //!
-//! Each folder is a subject, and its `mod.rs` lists its files. A file has either tests, and is private, or helpers.
+//! Each folder is a subject, and its `mod.rs` lists its files. A file has either tests, and is
+//! private, or helpers.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 

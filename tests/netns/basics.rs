@@ -22,8 +22,8 @@ fn passed(wg1: &Device<'_>, wg2: &Device<'_>) -> [u64; 4] {
     [one.tx_packets, two.rx_packets, two.tx_packets, one.rx_packets]
 }
 
-/// The devices count, not `ping`: after its last request, it waits for twice the longest round trip so far, and calls a
-/// later reply lost.
+/// The devices count, not `ping`: after its last request, it waits for twice the longest round trip
+/// so far, and calls a later reply lost.
 #[test]
 fn flood_of_pings_loses_none() {
     let topology = Topology::new();
@@ -92,8 +92,8 @@ fn peer_roams_when_local_address_or_port_changes() {
     assert_eq!(wg2.endpoint(), address("127.0.0.1:10000"));
     let session = wg2.peer(&wg1.public_key()).last_handshake;
 
-    // No interface has 127.0.0.1 any more, but all of 127.0.0.0/8 is local, so the kernel would still accept the old
-    // source.
+    // No interface has 127.0.0.1 any more, but all of 127.0.0.0/8 is local, so the kernel would
+    // still accept the old source.
     topology.underlay.ip("addr del 127.0.0.1/8 dev lo");
     topology.underlay.ip("addr add 127.212.121.99/8 dev lo");
     wg1.wg_set("listen-port 9999");
@@ -134,8 +134,8 @@ fn longer_allowed_ip_takes_traffic_from_another_peer() {
 
     let third = PrivateKey::from_random(random_bytes()).public_key().to_string();
     wg1.wg_set(&format!("peer {third} allowed-ips 10.99.0.2/32"));
-    // Sent from a new port: a packet with a disallowed inner source is still authentic, so the peer roams (kernel:
-    // receive.c, wg_packet_consume_data_done).
+    // Sent from a new port: a packet with a disallowed inner source is still authentic, so the peer
+    // roams (kernel: receive.c, wg_packet_consume_data_done).
     wg2.wg_set("listen-port 9997");
     send(&topology.right, b"two");
     wait_for("a counted drop", seconds(2), || {

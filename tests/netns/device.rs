@@ -12,7 +12,8 @@ use crate::support::process::Process;
 use crate::support::tunnel::{HUSHWIRE, print_counters};
 use crate::support::{random_bytes, seconds, wait_for};
 
-/// Returns the program under test, or another one that `$HUSHWIRE` names, such as that of the packages.
+/// Returns the program under test, or another one that `$HUSHWIRE` names, such as that of the
+/// packages.
 pub(crate) fn program() -> &'static str {
     static PROGRAM: OnceLock<String> = OnceLock::new();
     PROGRAM.get_or_init(|| std::env::var("HUSHWIRE").unwrap_or_else(|_| HUSHWIRE.to_owned()))
@@ -30,7 +31,8 @@ pub(crate) struct Device<'lab> {
 }
 
 impl<'lab> Device<'lab> {
-    /// Makes `wg1` or `wg2` without peers in `home`, moves it to `place`, and sets it up with its addresses.
+    /// Makes `wg1` or `wg2` without peers in `home`, moves it to `place`, and sets it up with its
+    /// addresses.
     pub(crate) fn start(number: u16, home: &'lab Machine, place: &'lab Machine) -> Self {
         let interface = if number == 1 { "wg1" } else { "wg2" };
         let process = home.start(program(), &["--foreground", interface]);
@@ -193,7 +195,8 @@ pub(crate) fn introduce(wg1: &Device<'_>, wg2: &Device<'_>) {
     }
 }
 
-/// Asserts that the machines have no `wg…` interface, no control or UDP socket, and no process but the holder.
+/// Asserts that the machines have no `wg…` interface, no control or UDP socket, and no process but
+/// the holder.
 #[track_caller]
 pub(crate) fn nothing_is_left(machines: &[&Machine]) {
     for machine in machines {

@@ -7,8 +7,8 @@
 //!   10.1.0.2 --- 10.1.0.1 [inside][outside] 10.2.0.1 --- 10.2.0.2
 //! ```
 //!
-//! The router forgets a UDP mapping after 2 s, and gives the next one a random port. The server has no route to the
-//! client and no endpoint, so it can only answer the address that it heard last.
+//! The router forgets a UDP mapping after 2 s, and gives the next one a random port. The server has
+//! no route to the client and no endpoint, so it can only answer the address that it heard last.
 
 use std::net::IpAddr;
 

@@ -61,7 +61,8 @@ fn routing_loop_drops_each_datagram_once() {
                 Some(loops() - before).filter(|counted| *counted >= each)
             });
             println!("{far}: {counted} packets returned for {FLOOD} pings of {size} B");
-            // A few initiations return as well, because the peer does not answer. A loop would return millions.
+            // A few initiations return as well, because the peer does not answer. A loop would
+            // return millions.
             assert!(counted < each + 20, "{counted}");
         }
         let counted = loops();
@@ -121,7 +122,8 @@ fn device_stops_calling_a_thousand_silent_peers() {
     left.run("wg", &["setconf", "wg1", &file.display().to_string()]);
     println!("{PEERS} peers set in {:.0?}", start.elapsed());
 
-    // The device sends an initiation to each peer when its endpoint is set, and repeats it for some seconds.
+    // The device sends an initiation to each peer when its endpoint is set, and repeats it for some
+    // seconds.
     let (mut sent, mut since) = (0, Instant::now());
     wait_for("silence for 6 s", seconds(60), || {
         std::thread::sleep(millis(200));

@@ -92,8 +92,8 @@ fn traffic_continues_when_its_source_address_is_replaced() {
             session.is_some() && later == session,
             "the session must survive: {session:?}, {later:?}"
         );
-        // Some replies are lost at each of the six changes, more on a busy machine. A tunnel that waits for a timer after
-        // a change would lose 50 a second.
+        // Some replies are lost at each of the six changes, more on a busy machine. A tunnel that
+        // waits for a timer after a change would lose 50 a second.
         assert!(lost <= 50, "{lost} pings lost");
     }
     wire.end([wg1, wg2]);
@@ -117,15 +117,16 @@ fn replies_leave_from_the_address_that_was_called() {
     for address in ["10.0.0.2", "10.0.0.3", "fd00:aa::2", "fd00:aa::3"] {
         wire.add(address);
     }
-    // In both orders, so that each address follows different ones. wg2 would roam if a reply came from another
-    // address.
+    // In both orders, so that each address follows different ones. wg2 would roam if a reply came
+    // from another address.
     for address in asked.iter().chain(asked.iter().rev()) {
         let endpoint = format!("{address}:10000");
         wg2.wg_set_peer(&wg1, &format!("endpoint {endpoint}"));
         wire.right.run("ping", &["-q", "-i0.02", "-c10", "-W1", "10.99.0.1"]);
         assert_eq!(wg2.endpoint().to_string(), endpoint);
     }
-    // The kernel drops the subnet's route for a moment when its primary address is deleted. This route stays.
+    // The kernel drops the subnet's route for a moment when its primary address is deleted. This
+    // route stays.
     wire.left.ip("route add 10.0.0.200/32 dev eth0");
     // The address in use must not change when others are deleted and added.
     wg2.wg_set_peer(&wg1, "endpoint 10.0.0.2:10000");

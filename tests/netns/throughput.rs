@@ -1,8 +1,9 @@
-//! Transfers through the tunnel, in the topology of `main.rs`: 1 GiB by TCP (`iperf3 -n 1G`), and 8 MiB by UDP.
+//! Transfers through the tunnel, in the topology of `main.rs`: 1 GiB by TCP (`iperf3 -n 1G`), and
+//! 8 MiB by UDP.
 //!
-//! There are 32 cases: TCP and UDP, IPv4 and IPv6 inside, both directions, IPv4 and IPv6 outside, at the default MTU
-//! (1,420) and at 34,736 (34,816 bytes without 80 of overhead; loopback carries 65,536). Every datagram must arrive
-//! unchanged. Speeds are printed and not asserted.
+//! There are 32 cases: TCP and UDP, IPv4 and IPv6 inside, both directions, IPv4 and IPv6 outside,
+//! at the default MTU (1,420) and at 34,736 (34,816 bytes without 80 of overhead; loopback carries
+//! 65,536). Every datagram must arrive unchanged. Speeds are printed and not asserted.
 
 use serde_json::Value;
 
@@ -14,7 +15,8 @@ use crate::support::seconds;
 const SIZE: u64 = 1 << 30;
 const LENGTH: [&str; 2] = ["-n", "1G"];
 const UDP_SIZE: usize = 8 << 20;
-/// The bytes of a burst of datagrams. A socket buffer of Linux's default size holds them with their overhead.
+/// The bytes of a burst of datagrams. A socket buffer of Linux's default size holds them with their
+/// overhead.
 const BURST_SIZE: usize = 70_000;
 const DEFAULT_MTU: u32 = 1420;
 const LARGE_MTU: u32 = 34_816 - 80;
@@ -54,8 +56,8 @@ fn every_case(underlay: &str, mtu: u32) {
             let before = (sender.transfer().1, receiver.transfer().0, receiver.statistics());
             let tcp = iperf3(sender.place, receiver.place, &to, &LENGTH);
             println!("over {underlay}, MTU {mtu}: TCP to {to:10} {}", speed(&tcp));
-            // When the sender ends, the receiver may leave up to a receive buffer unread. The counters include packet headers,
-            // so they exceed the bytes that were read.
+            // When the sender ends, the receiver may leave up to a receive buffer unread. The
+            // counters include packet headers, so they exceed the bytes that were read.
             let (sent, received) = (bytes(&tcp, "sum_sent"), bytes(&tcp, "sum_received"));
             assert!(
                 sent >= SIZE && received > SIZE - (16 << 20),
@@ -78,7 +80,8 @@ fn every_case(underlay: &str, mtu: u32) {
 
 /// Sends datagrams that fill the MTU, and returns their number.
 ///
-/// Each burst waits until the one before has arrived, so no queue overflows, however busy the machine is.
+/// Each burst waits until the one before has arrived, so no queue overflows, however busy the
+/// machine is.
 fn every_datagram_arrives(sender: &Device<'_>, receiver: &Device<'_>, to: &str, mtu: u32) -> usize {
     let (any, headers) = if to.contains(':') { ("[::]:0", 48) } else { ("0.0.0.0:0", 28) };
     let (address, len) = (with_port(to, 5202), mtu as usize - headers);

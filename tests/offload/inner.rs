@@ -118,7 +118,8 @@ impl Inner {
         packet
     }
 
-    /// Returns the packet as the kernel passes it to the TUN, with its virtio header and a partial checksum.
+    /// Returns the packet as the kernel passes it to the TUN, with its virtio header and a partial
+    /// checksum.
     pub(crate) fn large(&self, gso_size: u16) -> (VnetHeader, Vec<u8>) {
         let (mut packet, at) = self.without_checksum();
         let partial = fold(self.pseudo_sum(&packet));

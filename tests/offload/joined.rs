@@ -196,7 +196,8 @@ fn is_alike(a: &[u8], b: &[u8]) -> bool {
     a == b || a[0] == 0x45 && rest(a) == rest(b)
 }
 
-/// Returns up to 70 packets of a few flows. Most can be joined; the others have everything that ends a group.
+/// Returns up to 70 packets of a few flows. Most can be joined; the others have everything that
+/// ends a group.
 fn stream(random: &mut Rng) -> Vec<Vec<u8>> {
     let mut flows = Vec::new();
     for _ in 0..random.usize(1..4) {

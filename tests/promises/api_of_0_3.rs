@@ -1,7 +1,8 @@
-//! The public Rust items of version 0.3 (2c05149), generated from its rustdoc JSON. This file must compile unchanged.
+//! The public Rust items of version 0.3 (2c05149), generated from its rustdoc JSON. This file must
+//! compile unchanged.
 //!
-//! It imports every path, names every method without type parameters, and matches structs and enums exhaustively, so that
-//! a new public field or variant fails too.
+//! It imports every path, names every method without type parameters, and matches structs and enums
+//! exhaustively, so that a new public field or variant fails too.
 #![allow(dead_code, unused_imports, reason = "compiling is the test")]
 
 fn cli() {

@@ -1,7 +1,9 @@
-//! The public Rust items that version 0.4 (1a3d5b5) added, generated from its rustdoc JSON. This file must compile unchanged.
+//! The public Rust items that version 0.4 (1a3d5b5) added, generated from its rustdoc JSON. This
+//! file must compile unchanged.
 //!
-//! It imports every path and names every method without type parameters that `api_of_0_3.rs` lacks. New structs are matched
-//! exhaustively, so that a new public field fails too. New enums may gain variants.
+//! It imports every path and names every method without type parameters that `api_of_0_3.rs` lacks.
+//! New structs are matched exhaustively, so that a new public field fails too. New enums may gain
+//! variants.
 #![allow(dead_code, unused_imports, reason = "compiling is the test")]
 #![allow(unreachable_patterns, reason = "the wildcard arms are for later variants")]
 

@@ -1,4 +1,5 @@
-//! The public Rust items that version 0.5 (ddcab4f) added: only these variants. This file must compile unchanged.
+//! The public Rust items that version 0.5 (ddcab4f) added: only these variants. This file must
+//! compile unchanged.
 #![allow(dead_code, reason = "compiling is the test")]
 
 use hushwire::cause::Cause;

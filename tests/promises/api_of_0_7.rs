@@ -1,5 +1,5 @@
-//! What version 0.7 (8dd9883) added to the public Rust items: only these traits. Version 0.8 (3ea073e1) added nothing.
-//! This file must compile unchanged.
+//! What version 0.7 (8dd9883) added to the public Rust items: only these traits. Version 0.8
+//! (3ea073e1) added nothing. This file must compile unchanged.
 #![allow(dead_code, reason = "compiling is the test")]
 
 use std::error::Error;

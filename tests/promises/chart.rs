@@ -1,4 +1,5 @@
-//! The Helm chart accepts the values of earlier versions. This needs no Helm: it applies the schema itself.
+//! The Helm chart accepts the values of earlier versions. This needs no Helm: it applies the schema
+//! itself.
 
 use std::process::Command;
 
@@ -29,7 +30,8 @@ fn values_of_earlier_versions_are_accepted() {
     assert!(!lines.is_empty());
 }
 
-/// Returns true if a value satisfies a part of the schema `root`. Panics on a keyword that it cannot check.
+/// Returns true if a value satisfies a part of the schema `root`. Panics on a keyword that it
+/// cannot check.
 fn accepts(root: &Value, schema: &Value, value: &Value) -> bool {
     let Some(keywords) = schema.as_object() else { return *schema != false };
     let fields = || value.as_object().into_iter().flatten();

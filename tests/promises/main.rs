@@ -1,11 +1,12 @@
-//! Users of versions 0.1 to 0.11 wrote configuration, commands, names of files, chart values and Rust, and those versions
-//! left files behind. All of it goes on working.
+//! Users of versions 0.1 to 0.11 wrote configuration, commands, names of files, chart values and
+//! Rust, and those versions left files behind. All of it goes on working.
 //!
-//! This folder has them, each with the version that allowed it. `../cli/config_files/` has whole files, and
-//! `../running/status_of_0_1.json` the fields of `hushwire status --json`.
+//! This folder has them, each with the version that allowed it. `../cli/config_files/` has whole
+//! files, and `../running/status_of_0_1.json` the fields of `hushwire status --json`.
 //!
-//! A format has one fixture, named for the version that introduced it. So a folder holds only the files that differ from
-//! those of the version before, and a release that changes no format adds none.
+//! A format has one fixture, named for the version that introduced it. So a folder holds only the
+//! files that differ from those of the version before, and a release that changes no format adds
+//! none.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
@@ -64,8 +65,8 @@ fn lines_of_earlier_configurations_are_accepted() {
     assert!(lines.len() > 30, "only {} lines found", lines.len());
 }
 
-/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`. Later versions
-/// have the same settings in all three files.
+/// The example of version 0.5 with keys filled in, and the output of its `init` and `init-site`.
+/// Later versions have the same settings in all three files.
 #[test]
 fn files_of_version_0_5_are_accepted_without_a_warning() {
     for (name, text) in [
@@ -91,7 +92,8 @@ fn entries(text: &str) -> Vec<(&str, &str, &str)> {
     found
 }
 
-/// Returns a file with one more line. In the block of machine2, it replaces the line with the same key.
+/// Returns a file with one more line. In the block of machine2, it replaces the line with the same
+/// key.
 fn file_with(section: &str, line: &str, identities: &[Identity]) -> String {
     if section == "[filter]" && !line.starts_with("allow") {
         return shared_file(&format!("{GOSSIP_ONLY}{line}"), identities);
@@ -164,7 +166,8 @@ fn commands_of_earlier_versions_do_the_same() {
     assert!(count > 20, "only {count} commands found");
 }
 
-/// Version 0.3 wrote these files for /run/hushwire.toml. It was stopped once, and machine3 was removed meanwhile.
+/// Version 0.3 wrote these files for /run/hushwire.toml. It was stopped once, and machine3 was
+/// removed meanwhile.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn state_of_version_0_3_is_read() {
@@ -221,7 +224,8 @@ fn own_namespace_of_version_0_8_is_read() {
     assert_own_namespace_is_read("netns_of_0_8");
 }
 
-/// An earlier version ran with this `hushwire.netns`, and kept its value in the last good configuration.
+/// An earlier version ran with this `hushwire.netns`, and kept its value in the last good
+/// configuration.
 fn assert_own_namespace_is_read(folder: &str) {
     let files = &format!("{FIXTURES}/netns_of_0_7");
     let netns = &format!("{FIXTURES}/{folder}/hushwire.netns");
@@ -241,7 +245,8 @@ fn assert_own_namespace_is_read(folder: &str) {
     }
 }
 
-/// Starts with the files that version 0.`minor` wrote for /run/hushwire.toml, with `strict` for root.
+/// Starts with the files that version 0.`minor` wrote for /run/hushwire.toml, with `strict` for
+/// root.
 ///
 /// machine3 was removed, then the link went down, and hushwire was stopped.
 fn assert_state_is_read(minor: u8) {
@@ -279,8 +284,9 @@ fn assert_state_is_read(minor: u8) {
     }
 }
 
-/// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic clock was set ahead
-/// by 30 years, so the gossip never expires. Later versions have the same format.
+/// Version 0.5 was stopped during an outage, and left this memory file with systemd. Its monotonic
+/// clock was set ahead by 30 years, so the gossip never expires. Later versions have the same
+/// format.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
 fn gossip_and_endpoints_that_version_0_5_handed_over_are_used() {
@@ -343,7 +349,8 @@ fn install(machine: &Machine, files: &Path) {
     machine.run("sh", &["-c", script, HUSHWIRE, &files.display().to_string()]);
 }
 
-/// Runs a command in a shell. Returns what it did if an expected line is missing; without an exit status, expects 0.
+/// Runs a command in a shell. Returns what it did if an expected line is missing; without an exit
+/// status, expects 0.
 fn run(machine: &Machine, command: &str, expected: &[&str]) -> Result<(), String> {
     let output = machine.attempt("sh", &["-c", &format!("PATH=/run/bin:$PATH\n{command}")]);
     let (out, err) =

@@ -1,4 +1,5 @@
-//! The names in `names.txt` are still defined. A mention, as in a comment or a description, does not count.
+//! The names in `names.txt` are still defined. A mention, as in a comment or a description, does
+//! not count.
 
 use std::fs;
 use std::path::Path;
@@ -48,7 +49,8 @@ fn has_entry(node: &Yaml<'_>, key: &str, value: &str) -> bool {
         || children.any(|child| has_entry(child, key, value))
 }
 
-/// Returns true if a line begins with a definition, outside the block comments of Rust and of Helm's templates.
+/// Returns true if a line begins with a definition, outside the block comments of Rust and of
+/// Helm's templates.
 fn begins_a_line(text: &str, definition: &str) -> bool {
     let code = text.split("*/").filter_map(|part| part.split("/*").next());
     code.flat_map(str::lines)

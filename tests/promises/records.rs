@@ -1,4 +1,5 @@
-//! The records in `/etc/systemd/hushwire` start each unit as before. All versions since 0.4 write the same ones.
+//! The records in `/etc/systemd/hushwire` start each unit as before. All versions since 0.4 write
+//! the same ones.
 //!
 //! No systemd runs here: the test runs the generator, then the commands of its drop-in.
 
@@ -19,7 +20,8 @@ const ADVERTISE: &str = "--cluster.listen-address=0.0.0.0:9094 \
     --cluster.advertise-address=10.99.0.1:9094 --cluster.peer=10.99.0.2:9094";
 const CLOSED: &str = "--cluster.listen-address=";
 
-/// The unit, the file that has its `ExecStart`, the cluster flags there, and those that Alertmanager must get.
+/// The unit, the file that has its `ExecStart`, the cluster flags there, and those that
+/// Alertmanager must get.
 const UNITS: [(&str, &str, &str, &str); 9] = [
     ("no-timers.service", "no-timers.service", OWN, OVERLAY),
     ("listen.service", "listen.service", OWN, LISTEN),
@@ -58,7 +60,8 @@ fn scripts_of_version_0_7_start_their_units_with_this_binary() {
     assert_units_start(RELEASED_GENERATOR, "tests/promises/scripts_of_0_7");
 }
 
-/// Starts a unit for each record, with the generator and the launch script in these folders of the repository.
+/// Starts a unit for each record, with the generator and the launch script in these folders of the
+/// repository.
 fn assert_units_start(generator: &str, launch: &str) {
     let machine = Machine::new("machine1");
     let identities = Identity::all(2, Family::V4, &[Family::V4]);

@@ -1,7 +1,7 @@
 //! `hushwire status` and `hushwire wait` with a real control socket that reports made-up states.
 //!
-//! The tests write to /var/run/wireguard, as `hushwire up` does; `scripts/test.sh running` gives them a /run of their
-//! own. The names of their interfaces contain the process id.
+//! The tests write to /var/run/wireguard, as `hushwire up` does; `scripts/test.sh running` gives
+//! them a /run of their own. The names of their interfaces contain the process id.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock")]
 
 use std::collections::BTreeMap;

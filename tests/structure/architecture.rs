@@ -1,4 +1,5 @@
-//! Checks what the modules of `src/` import: the privilege boundary, the layers, and that there is no cycle.
+//! Checks what the modules of `src/` import: the privilege boundary, the layers, and that there is
+//! no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,7 +23,8 @@ const PARENT_MAY_USE: &str = "
 const PARENT_MUST_NOT_NAME: &str =
     "Read accept incoming peek read_exact read_to_end recv_from recvmsg";
 
-/// This checks names, not behaviour: it would pass if the parent read a key file with `std::fs::read`.
+/// This checks names, not behaviour: it would pass if the parent read a key file with
+/// `std::fs::read`.
 #[test]
 fn parent_names_only_allowed_items_and_no_receiving_call() {
     let modules = modules();
@@ -56,7 +58,8 @@ fn breach_of_the_privilege_boundary_is_found() {
 
 /// The parent runs code of many modules, so none of those may reach the loader either.
 ///
-/// The compiler hides the loader's private parts, but cannot keep a public function such as `config::load` from a module.
+/// The compiler hides the loader's private parts, but cannot keep a public function such as
+/// `config::load` from a module.
 #[test]
 fn only_the_worker_and_the_commands_can_load_a_key() {
     for module in modules() {
@@ -283,7 +286,8 @@ fn aliases(tokens: &[String]) -> Vec<(&str, String)> {
     aliases.collect()
 }
 
-/// Returns true if code uses a name as a value that it passes on. Importing, comparing, matching and wording do not count.
+/// Returns true if code uses a name as a value that it passes on. Importing, comparing, matching
+/// and wording do not count.
 fn produces(tokens: &[String], name: &[String]) -> bool {
     let is_value = |start: usize| {
         let (mut start, mut end) = (start, start + name.len());
@@ -424,7 +428,8 @@ fn tokenize(code: &str) -> Vec<String> {
     tokens
 }
 
-/// Expands a path or an import such as `a::{b, c as d}` into paths and their local names. Returns the tokens after it.
+/// Expands a path or an import such as `a::{b, c as d}` into paths and their local names. Returns
+/// the tokens after it.
 fn use_tree<'a>(
     tokens: &'a [String],
     prefix: &str,

@@ -1,4 +1,5 @@
-//! The structure of the source tree: what modules import, and which suites plain `cargo test` omits.
+//! The structure of the source tree: what modules import, and which suites plain `cargo test`
+//! omits.
 
 mod architecture;
 mod skipped;

@@ -1,4 +1,5 @@
-//! Names the suites that plain `cargo test` omits. Cargo itself says nothing of a suite with `test = false`.
+//! Names the suites that plain `cargo test` omits. Cargo itself says nothing of a suite with
+//! `test = false`.
 
 use std::io::{Write, stderr};
 

@@ -16,10 +16,11 @@ use super::{Scratch, http, seconds, wait_for};
 /// The smallest configuration that Alertmanager accepts.
 pub(crate) const CONFIGURATION: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
 
-/// The time within which a member exchanges its state: once a minute, after a random delay of up to a minute.
+/// The time within which a member exchanges its state: once a minute, after a random delay of up to
+/// a minute.
 ///
-/// Gossip goes to random members, and memberlist spends its few copies on probes too. So it can miss a member even on a
-/// perfect network, and only this exchange is certain to reach it.
+/// Gossip goes to random members, and memberlist spends its few copies on probes too. So it can
+/// miss a member even on a perfect network, and only this exchange is certain to reach it.
 pub(crate) const NEXT_STATE_EXCHANGE: Duration = seconds(130);
 
 /// Log messages that report damaged or lost gossip.
@@ -111,7 +112,8 @@ impl<'lab> Alertmanager<'lab> {
         });
     }
 
-    /// Starts an Alertmanager beside each tunnel, with the flags from `hushwire alertmanager-flags`.
+    /// Starts an Alertmanager beside each tunnel, with the flags from
+    /// `hushwire alertmanager-flags`.
     #[track_caller]
     pub(crate) fn start_all(lab: &'lab Lab, tunnels: &[Tunnel<'_>]) -> Vec<Self> {
         let pairs = (1..).zip(tunnels);
@@ -135,8 +137,8 @@ impl<'lab> Alertmanager<'lab> {
         wait_for(&what, limit, || (self.cluster().1 == addresses).then_some(())).1
     }
 
-    /// Waits until the cluster is "ready" with exactly these members. Alertmanager takes about 10 s to settle,
-    /// however fast the network is.
+    /// Waits until the cluster is "ready" with exactly these members. Alertmanager takes about 10 s
+    /// to settle, however fast the network is.
     #[track_caller]
     pub(crate) fn wait_until_ready(&self, addresses: &[String]) -> Duration {
         let what = format!("{} to be ready with {addresses:?}", self.machine.name);

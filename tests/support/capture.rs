@@ -85,7 +85,8 @@ impl Capture {
         count(&self.shared.packets.lock().unwrap_or_else(PoisonError::into_inner), text)
     }
 
-    /// Reads the packets that still wait in the socket, then ends the capture and parses the packets.
+    /// Reads the packets that still wait in the socket, then ends the capture and parses the
+    /// packets.
     pub(crate) fn stop(mut self) -> Captured {
         self.end();
         let mut packets = self.shared.packets.lock().unwrap_or_else(PoisonError::into_inner);
@@ -106,8 +107,8 @@ impl Drop for Capture {
     }
 }
 
-/// Returns a packet socket that delivers packets without their link header (packet(7), `SOCK_DGRAM`), and
-/// the index of the interface.
+/// Returns a packet socket that delivers packets without their link header (packet(7),
+/// `SOCK_DGRAM`), and the index of the interface.
 fn packet_socket(interface: &str) -> (OwnedFd, usize) {
     let index = if_nametoindex(interface)
         .unwrap_or_else(|error| panic!("there is no interface {interface}: {error}"));
@@ -124,8 +125,8 @@ fn packet_socket(interface: &str) -> (OwnedFd, usize) {
 }
 
 impl Shared {
-    /// Reads packets of all interfaces and keeps those of one. Safe Rust cannot bind the socket to an interface
-    /// without a hardware address, such as a TUN.
+    /// Reads packets of all interfaces and keeps those of one. Safe Rust cannot bind the socket to
+    /// an interface without a hardware address, such as a TUN.
     fn read(&self, socket: &OwnedFd, interface: usize) {
         let mut buffer = [0; 65_535];
         loop {

@@ -1,9 +1,9 @@
 //! Checks the checksums of captured packets with tcpdump.
 //!
-//! tcpdump runs in a user namespace as a user other than root, because it cannot give up root there. It also
-//! reports checksums that the kernel has not completed yet: with checksum offload the field holds the sum of
-//! the pseudo-header until the packet leaves (`CHECKSUM_PARTIAL`, include/linux/skbuff.h). These are counted
-//! apart from wrong ones.
+//! tcpdump runs in a user namespace as a user other than root, because it cannot give up root
+//! there. It also reports checksums that the kernel has not completed yet: with checksum offload
+//! the field holds the sum of the pseudo-header until the packet leaves (`CHECKSUM_PARTIAL`,
+//! include/linux/skbuff.h). These are counted apart from wrong ones.
 
 use std::io::Write;
 use std::net::IpAddr;

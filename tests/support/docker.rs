@@ -1,4 +1,5 @@
-//! Docker in a machine: a dockerd with its own data, sockets and networks, and images made of local files.
+//! Docker in a machine: a dockerd with its own data, sockets and networks, and images made of local
+//! files.
 //!
 //! ```text
 //!   machine (network and mount namespace, /run is its own)
@@ -9,9 +10,9 @@
 //!   +------------------------------------------------------------------+
 //! ```
 //!
-//! A shell runs dockerd and reads commands from the test through a pipe. When the pipe closes, the shell ends
-//! dockerd and its remaining containers, also after the test was killed. iptables rules, bridges and sockets
-//! disappear with the namespaces of the machine.
+//! A shell runs dockerd and reads commands from the test through a pipe. When the pipe closes, the
+//! shell ends dockerd and its remaining containers, also after the test was killed. iptables rules,
+//! bridges and sockets disappear with the namespaces of the machine.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -26,8 +27,9 @@ use super::{Scratch, seconds, wait_for};
 /// The image that [`Docker::alertmanager_image`] makes.
 pub(crate) const ALERTMANAGER: &str = "alertmanager";
 
-/// Runs dockerd: `$1` is its directory, the rest are its options. The shell reads the commands start, stop and
-/// kill, and repeats each when it is done. `/etc/docker` is empty, so that the host's settings have no effect.
+/// Runs dockerd: `$1` is its directory, the rest are its options. The shell reads the commands
+/// start, stop and kill, and repeats each when it is done. `/etc/docker` is empty, so that the
+/// host's settings have no effect.
 const SHELL: &str = r#"
 directory=$1; shift
 group=${directory##*/}
@@ -106,7 +108,8 @@ impl<'lab> Docker<'lab> {
         wait_for(&what, seconds(30), || self.attempt(&["version"]).status.success().then_some(()));
     }
 
-    /// Ends dockerd as a service manager does, and waits. Without `--live-restore` its containers end as well.
+    /// Ends dockerd as a service manager does, and waits. Without `--live-restore` its containers
+    /// end as well.
     pub(crate) fn stop(&mut self) {
         self.request("stop");
     }
@@ -145,8 +148,8 @@ impl<'lab> Docker<'lab> {
         [&["--host", "unix:///run/docker.sock"], arguments].concat()
     }
 
-    /// Makes an image of local files, given as pairs of source and target, with the libraries of programs.
-    /// `changes` are lines of a Dockerfile, such as `ENTRYPOINT ["/bin/alertmanager"]`.
+    /// Makes an image of local files, given as pairs of source and target, with the libraries of
+    /// programs. `changes` are lines of a Dockerfile, such as `ENTRYPOINT ["/bin/alertmanager"]`.
     #[track_caller]
     pub(crate) fn image(&self, name: &str, files: &[(&Path, &str)], changes: &[&str]) {
         let scratch = Scratch::new("image");
@@ -175,7 +178,8 @@ impl<'lab> Docker<'lab> {
         self.cli(&arguments);
     }
 
-    /// Makes the image [`ALERTMANAGER`]: Debian's program in the layout and with the defaults of the official image.
+    /// Makes the image [`ALERTMANAGER`]: Debian's program in the layout and with the defaults of
+    /// the official image.
     #[track_caller]
     pub(crate) fn alertmanager_image(&self) {
         let scratch = Scratch::new("alertmanager");
@@ -208,7 +212,8 @@ impl<'lab> Docker<'lab> {
         self.image(ALERTMANAGER, &files, &changes);
     }
 
-    /// Makes an image of hushwire, as podman does of config/docker/Dockerfile: without the health check.
+    /// Makes an image of hushwire, as podman does of config/docker/Dockerfile: without the health
+    /// check.
     #[track_caller]
     pub(crate) fn hushwire_image(&self, name: &str) {
         let changes = ["ENTRYPOINT [\"/hushwire\"]", "CMD [\"up\"]"];
@@ -280,7 +285,8 @@ impl Drop for Docker<'_> {
     }
 }
 
-/// Returns the path of the static binary, the only one that runs as the launcher in Alertmanager's container.
+/// Returns the path of the static binary, the only one that runs as the launcher in Alertmanager's
+/// container.
 pub(crate) fn static_binary() -> &'static str {
     let binary = concat!(env!("CARGO_MANIFEST_DIR"), "/target/image/hushwire");
     assert!(Path::new(binary).exists(), "run scripts/image.sh first");

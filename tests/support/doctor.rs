@@ -14,7 +14,8 @@ const MANUAL: &str = include_str!("../../config/man/hushwire.8");
 pub(crate) const FAST_RECONNECT: [&str; 2] =
     ["--cluster.reconnect-interval=1s", "--cluster.pushpull-interval=1s"];
 
-/// Returns the failures that `hushwire doctor` has printed, as "subject: cause". The text fits a terminal.
+/// Returns the failures that `hushwire doctor` has printed, as "subject: cause". The text fits a
+/// terminal.
 #[track_caller]
 pub(crate) fn failures(output: &Output) -> Vec<String> {
     let text = String::from_utf8_lossy(&output.stdout);

@@ -1,11 +1,12 @@
-//! A forwarder between two tunnels that can lose, delay, duplicate and reorder datagrams, and that records them.
+//! A forwarder between two tunnels that can lose, delay, duplicate and reorder datagrams, and that
+//! records them.
 //!
 //! ```text
 //!   machine1 <--> 192.0.2.254:52002   Forwarder   192.0.2.254:52001 <--> machine2
 //! ```
 //!
-//! It listens on the switch: port 52002 stands for machine2 and port 52001 for machine1. It sends to the address
-//! from which a machine sent last, so that roaming works.
+//! It listens on the switch: port 52002 stands for machine2 and port 52001 for machine1. It sends
+//! to the address from which a machine sent last, so that roaming works.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -74,7 +75,8 @@ impl Forwarder {
     /// Starts a forwarder on the switch, between the underlay addresses of machine1 and machine2.
     pub(crate) fn start(switch: &Machine, sides: [&str; 2]) -> Self {
         let bind = |number| switch.udp(&stand_in(number)).expect("cannot bind in the switch");
-        // Socket 0 exchanges datagrams with machine1 (and stands for machine2), socket 1 with machine2.
+        // Socket 0 exchanges datagrams with machine1 (and stands for machine2), socket 1 with
+        // machine2.
         let sockets = [bind(2), bind(1)];
         let sides = sides.map(|side| side.parse().expect("an address and a port"));
         let shared = Arc::new(Shared {
@@ -203,7 +205,8 @@ fn describe(records: &[Record]) -> String {
     text
 }
 
-/// Locks a mutex, also after another thread panicked with it: the content is only printed or counted.
+/// Locks a mutex, also after another thread panicked with it: the content is only printed or
+/// counted.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

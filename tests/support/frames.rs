@@ -1,7 +1,7 @@
 //! Sends Ethernet frames of any content, and records the IP packets that a machine accepts.
 //!
-//! A raw socket gets a copy of each packet that the kernel delivers locally, whether or not a socket listens
-//! (net/ipv4/ip_input.c, `ip_protocol_deliver_rcu`).
+//! A raw socket gets a copy of each packet that the kernel delivers locally, whether or not a
+//! socket listens (net/ipv4/ip_input.c, `ip_protocol_deliver_rcu`).
 
 use std::collections::BTreeSet;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -152,8 +152,8 @@ impl Shared {
     }
 }
 
-/// Returns true for an ICMP error other than "packet too big". The machine sends such errors to itself when the
-/// source address was forged, and each quotes the refused packet with its mark.
+/// Returns true for an ICMP error other than "packet too big". The machine sends such errors to
+/// itself when the source address was forged, and each quotes the refused packet with its mark.
 fn is_about_a_refusal(packet: &[u8], protocol: SockProtocol) -> bool {
     match protocol {
         SockProtocol::Icmp => {

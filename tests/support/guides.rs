@@ -1,7 +1,8 @@
 //! Finds the guides, and their code blocks by name. tests/guides.sh does the same for scripts.
 //!
-//! A guide names a block with an HTML comment on the line above it, which holds "block:" and the name. Tests spell each name
-//! out in the same way, so that tests/guides/readme.rs finds those that no guide has.
+//! A guide names a block with an HTML comment on the line above it, which holds "block:" and the
+//! name. Tests spell each name out in the same way, so that tests/guides/readme.rs finds those that
+//! no guide has.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,7 +41,8 @@ pub(crate) fn guides() -> Vec<PathBuf> {
     paths
 }
 
-/// Returns the files in a directory and its subdirectories, except what builds and tools leave there.
+/// Returns the files in a directory and its subdirectories, except what builds and tools leave
+/// there.
 pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).expect("cannot read a directory") {

@@ -1,5 +1,5 @@
-//! A minimal HTTP/1.0 client for an Alertmanager inside a machine, fast enough to ask every 5 ms whether a silence
-//! has arrived.
+//! A minimal HTTP/1.0 client for an Alertmanager inside a machine, fast enough to ask every 5 ms
+//! whether a silence has arrived.
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;

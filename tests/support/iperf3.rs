@@ -9,8 +9,8 @@ use super::{seconds, wait_for};
 /// The port of the server.
 pub(crate) const PORT: u16 = 5201;
 
-/// Runs a client in `from` and a server in `to`, which listens at `address`; returns the client's report.
-/// The limit is two minutes.
+/// Runs a client in `from` and a server in `to`, which listens at `address`; returns the client's
+/// report. The limit is two minutes.
 #[track_caller]
 pub(crate) fn iperf3(from: &Machine, to: &Machine, address: &str, options: &[&str]) -> Value {
     let mut server = to.start("iperf3", &["--server", "--one-off", "--bind", address]);

@@ -1,8 +1,9 @@
 //! A machine: a network namespace and a mount namespace, held open by one child process.
 //!
-//! `/run` is a fresh tmpfs in each machine, so that every machine can have its own `hush0` and its own
-//! `/var/run/wireguard/hush0.sock`. The namespaces have no names. The holder reads a pipe from the test; when
-//! the test ends or is killed, the holder ends and the kernel removes both namespaces.
+//! `/run` is a fresh tmpfs in each machine, so that every machine can have its own `hush0` and its
+//! own `/var/run/wireguard/hush0.sock`. The namespaces have no names. The holder reads a pipe from
+//! the test; when the test ends or is killed, the holder ends and the kernel removes both
+//! namespaces.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -18,7 +19,8 @@ use super::{seconds, wait_for};
 /// The script of the holder: `cat` ends when the pipe from the test closes.
 const HOLD: &str = "mount -t tmpfs machine /run && ip link set lo up && echo held && exec cat";
 
-/// Seconds after which a command is killed, because it hangs. None takes nearly as long, on a busy machine either.
+/// Seconds after which a command is killed, because it hangs. None takes nearly as long, on a busy
+/// machine either.
 const LIMIT: &str = "120";
 
 /// A network namespace and a mount namespace.
@@ -57,7 +59,8 @@ impl Machine {
         self.holder.id()
     }
 
-    /// Returns a command that runs in this machine, in directory `/`, and dies with the calling thread.
+    /// Returns a command that runs in this machine, in directory `/`, and dies with the calling
+    /// thread.
     pub(crate) fn command(&self, program: &str) -> Command {
         self.enter(&["setpriv", "--pdeathsig", "KILL", "--"], program)
     }
@@ -74,7 +77,8 @@ impl Machine {
         command.args(["--net", "--mount", "--"]).args(wrapper).arg(program);
         // hushwire keeps its last configuration here, and not in /var/lib/hushwire of the host.
         command.env("STATE_DIRECTORY", "/run/state");
-        // cargo sets it, and each of thousands of processes would search its directories for libraries.
+        // cargo sets it, and each of thousands of processes would search its directories for
+        // libraries.
         command.env_remove("LD_LIBRARY_PATH");
         command
     }
@@ -108,8 +112,8 @@ impl Machine {
         self.run("sh", &["-c", &format!("echo {value} > /proc/sys/{key}")]);
     }
 
-    /// Runs a function on a thread inside this machine's network namespace. Its sockets stay in that namespace
-    /// and can be used from any thread.
+    /// Runs a function on a thread inside this machine's network namespace. Its sockets stay in
+    /// that namespace and can be used from any thread.
     pub(crate) fn inside<T: Send>(&self, function: impl FnOnce() -> T + Send) -> T {
         std::thread::scope(|scope| {
             let thread = scope.spawn(|| {
@@ -136,7 +140,8 @@ impl Machine {
         self.inside(|| TcpStream::connect_timeout(&address, limit))
     }
 
-    /// Pings an address until it answers. A single ping can be lost while hushwire starts a new worker.
+    /// Pings an address until it answers. A single ping can be lost while hushwire starts a new
+    /// worker.
     #[track_caller]
     pub(crate) fn wait_for_echo(&self, address: &str) {
         wait_for(&format!("an answer from {address}"), seconds(10), || {
@@ -174,8 +179,8 @@ impl Drop for Machine {
 
 /// Binds a socket, and retries for up to 5 s while its address is in use.
 ///
-/// A process that another test is spawning holds a copy of each descriptor until it execs, also of a socket that has just
-/// been closed here.
+/// A process that another test is spawning holds a copy of each descriptor until it execs, also of
+/// a socket that has just been closed here.
 fn rebind<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     for _ in 0..100 {
         match bind() {

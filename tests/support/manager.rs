@@ -1,5 +1,6 @@
-//! A service manager that does for hushwire what systemd does: it receives the messages of a service, keeps its
-//! descriptors, and passes them to the next start (sd_notify(3), sd_listen_fds(3)).
+//! A service manager that does for hushwire what systemd does: it receives the messages of a
+//! service, keeps its descriptors, and passes them to the next start (sd_notify(3),
+//! sd_listen_fds(3)).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,8 +18,8 @@ use super::stopwatch::Stopwatch;
 use super::tunnel::HUSHWIRE;
 use super::{Scratch, millis};
 
-/// Starts hushwire with descriptors 3 to 6. The shell gets three as its standard streams and opens a file by its
-/// path, so that no other child inherits them.
+/// Starts hushwire with descriptors 3 to 6. The shell gets three as its standard streams and opens
+/// a file by its path, so that no other child inherits them.
 const START: &str = "LISTEN_PID=$$ LISTEN_FDS=$2 LISTEN_FDNAMES=$3
 export LISTEN_PID LISTEN_FDS LISTEN_FDNAMES
 case $2 in 0) unset LISTEN_PID LISTEN_FDS LISTEN_FDNAMES ;; esac
@@ -46,7 +47,8 @@ impl Manager {
         Self { socket, directory, store, messages, watchdog: None, credentials: None }
     }
 
-    /// Starts `hushwire up` in a machine with the stored descriptors: at most three sockets and TUNs, and one file.
+    /// Starts `hushwire up` in a machine with the stored descriptors: at most three sockets and
+    /// TUNs, and one file.
     pub(crate) fn start(&mut self, machine: &Machine, config: &str) -> Process {
         // Read the last messages of an earlier process.
         while self.receive_one(millis(1)) {}

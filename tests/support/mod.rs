@@ -3,7 +3,8 @@
 //! - [`machine`]: a network namespace and a mount namespace, held open by one child process
 //! - [`lab`]: machines on one switch; the topology is drawn there
 //! - [`tunnel`]: hushwire in a machine, and the one file that all machines share
-//! - [`manager`]: a service manager that starts hushwire, receives its messages and keeps its descriptors
+//! - [`manager`]: a service manager that starts hushwire, receives its messages and keeps its
+//!   descriptors
 //! - [`wireguard`]: wireguard-go or boringtun-cli in a machine, as a peer of hushwire
 //! - [`alertmanager`]: a stock Alertmanager in a machine, used over its HTTP interface ([`http`])
 //! - [`doctor`]: the findings of `hushwire doctor`, and a healthy cluster
@@ -16,9 +17,9 @@
 //! - [`frames`]: sends any Ethernet frame, and records the packets that a machine accepts
 //! - [`guides`]: the code blocks of the guides, by name
 //!
-//! Nothing here has a global name. When the test process ends or is killed, the pipe to each holder closes, and
-//! the kernel removes namespaces, interfaces and sockets. A missing program is an error that names the Debian
-//! package.
+//! Nothing here has a global name. When the test process ends or is killed, the pipe to each holder
+//! closes, and the kernel removes namespaces, interfaces and sockets. A missing program is an error
+//! that names the Debian package.
 
 pub(crate) mod alertmanager;
 pub(crate) mod capture;
@@ -47,12 +48,14 @@ use std::time::Duration;
 use stopwatch::Stopwatch;
 use tempfile::TempDir;
 
-/// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is not busy.
+/// Calls `probe` until it returns a value; panics with `what` after `limit` on a machine that is
+/// not busy.
 ///
-/// The limit only ends a hung test. To claim a time, assert on the one that this returns: see [`stopwatch`].
+/// The limit only ends a hung test. To claim a time, assert on the one that this returns: see
+/// [`stopwatch`].
 ///
-/// Most probes start processes, so the interval grows with the time waited and with the duration of a probe, from 5 to
-/// 200 ms.
+/// Most probes start processes, so the interval grows with the time waited and with the duration of
+/// a probe, from 5 to 200 ms.
 #[track_caller]
 pub(crate) fn wait_for<T>(
     what: &str,
@@ -100,8 +103,8 @@ pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// Returns text that does not compress. memberlist compresses a silence's comment, and the test needs its full size
-/// on the wire.
+/// Returns text that does not compress. memberlist compresses a silence's comment, and the test
+/// needs its full size on the wire.
 pub(crate) fn random_text(len: usize) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut random = fastrand::Rng::new();
@@ -110,7 +113,8 @@ pub(crate) fn random_text(len: usize) -> String {
 
 /// A temporary directory of one test, removed on drop.
 ///
-/// It is outside the clone, which may be in a home that a process without capabilities cannot enter.
+/// It is outside the clone, which may be in a home that a process without capabilities cannot
+/// enter.
 pub(crate) struct Scratch(TempDir);
 
 impl Scratch {

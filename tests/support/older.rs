@@ -4,10 +4,10 @@ use nix::libc;
 
 use super::process::need;
 
-/// `perl -e REFUSE PRCTL NUMBER ERROR ARGUMENT PROGRAM ARGUMENT...` runs a program for which one system call fails,
-/// if its third argument has the given value or none is given. It sets no_new_privs (38) and a filter
-/// (`PR_SET_SECCOMP` 22, mode 2): load the number of the call; compare it; perhaps the same for the argument; return
-/// the error; allow all others.
+/// `perl -e REFUSE PRCTL NUMBER ERROR ARGUMENT PROGRAM ARGUMENT...` runs a program for which one
+/// system call fails, if its third argument has the given value or none is given. It sets
+/// no_new_privs (38) and a filter (`PR_SET_SECCOMP` 22, mode 2): load the number of the call;
+/// compare it; perhaps the same for the argument; return the error; allow all others.
 const REFUSE: &str = r#"
     my ($prctl, $number, $error, $third) = (shift, shift, shift, shift);
     my @argument = $third eq 'any' ? () : ([0x20, 0, 0, 32], [0x15, 0, 1, $third]);
@@ -20,7 +20,8 @@ const REFUSE: &str = r#"
     exec @ARGV or die "exec: $!";
 "#;
 
-/// Returns the words before a command that make a system call fail, for any or for one value of its third argument.
+/// Returns the words before a command that make a system call fail, for any or for one value of its
+/// third argument.
 pub(crate) fn without(call: libc::c_long, third: Option<i32>, error: libc::c_int) -> Vec<String> {
     need("perl");
     let third = third.map_or("any".to_owned(), |third| third.to_string());

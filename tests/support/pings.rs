@@ -8,8 +8,8 @@ use super::{seconds, wait_for};
 
 /// A running `ping`.
 ///
-/// Its own summary is not used: `ping` waits for the last replies no longer than twice the longest round trip so far, and
-/// calls them lost on a busy machine.
+/// Its own summary is not used: `ping` waits for the last replies no longer than twice the longest
+/// round trip so far, and calls them lost on a busy machine.
 pub(crate) struct Pings(Process);
 
 impl Pings {
@@ -18,7 +18,8 @@ impl Pings {
         Self(from.start("ping", &["-n", "-i", &interval.as_secs_f64().to_string(), to]))
     }
 
-    /// Waits until a later request than this one is answered, and returns how many requests before that are not.
+    /// Waits until a later request than this one is answered, and returns how many requests before
+    /// that are not.
     #[track_caller]
     pub(crate) fn lost(self, least: usize) -> usize {
         let newest = || self.answered().into_iter().max().unwrap_or(0);

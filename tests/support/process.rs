@@ -1,8 +1,9 @@
-//! Child processes of a test: short commands with a time limit, and background processes that end with the test.
+//! Child processes of a test: short commands with a time limit, and background processes that end
+//! with the test.
 //!
-//! A background process writes to a log file; when the test fails, the end of each log is printed. Each process is
-//! killed by its process id when it is dropped, and by the kernel when the test process is killed
-//! (`PR_SET_PDEATHSIG`, set by `setpriv`).
+//! A background process writes to a log file; when the test fails, the end of each log is printed.
+//! Each process is killed by its process id when it is dropped, and by the kernel when the test
+//! process is killed (`PR_SET_PDEATHSIG`, set by `setpriv`).
 
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
@@ -228,7 +229,8 @@ impl Drop for Process {
     }
 }
 
-/// Writes a shell script to a new directory. Returns that, and the argument of `env` that puts it first in the path.
+/// Writes a shell script to a new directory. Returns that, and the argument of `env` that puts it
+/// first in the path.
 pub(crate) fn fake_program(name: &str, script: &str) -> (Scratch, String) {
     let directory = Scratch::new(name);
     let program = directory.path().join(name);

@@ -1,7 +1,8 @@
 //! A stopwatch that stands still while the machine is busy, for the timeouts that end a hung test.
 //!
-//! A busy machine extends a timeout by up to 30 s, so it proves nothing about speed. A test that claims a time reads
-//! the wall clock, and stands in a module `timed`, which scripts/test.sh runs while nothing else does.
+//! A busy machine extends a timeout by up to 30 s, so it proves nothing about speed. A test that
+//! claims a time reads the wall clock, and stands in a module `timed`, which scripts/test.sh runs
+//! while nothing else does.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,8 @@ impl Stopwatch {
         idle_time().saturating_sub(self.idle)
     }
 
-    /// Returns true if something that takes at most `limit` on an idle machine should have happened.
+    /// Returns true if something that takes at most `limit` on an idle machine should have
+    /// happened.
     pub(crate) fn is_over(&self, limit: Duration) -> bool {
         let elapsed = self.elapsed();
         elapsed >= limit && (self.idle() >= limit || elapsed >= limit + BUSY)
@@ -45,12 +47,14 @@ pub(crate) fn worked(processes: impl IntoIterator<Item = u32>) -> Duration {
 
 /// Returns how long these processes have waited for a processor.
 ///
-/// A limit of what they do can be short with this allowance, because it does not grow while they sleep.
+/// A limit of what they do can be short with this allowance, because it does not grow while they
+/// sleep.
 pub(crate) fn queued(processes: impl IntoIterator<Item = u32>) -> Duration {
     scheduled(processes, 1)
 }
 
-/// Returns the sum of a word in `/proc/PID/task/TID/schedstat` over all threads. A thread may have ended.
+/// Returns the sum of a word in `/proc/PID/task/TID/schedstat` over all threads. A thread may have
+/// ended.
 fn scheduled(processes: impl IntoIterator<Item = u32>, word: usize) -> Duration {
     let threads =
         |process| std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten();
@@ -64,7 +68,8 @@ fn scheduled(processes: impl IntoIterator<Item = u32>, word: usize) -> Duration 
 /// Returns the mean idle time of the processors since boot.
 fn idle_time() -> Duration {
     let text = std::fs::read_to_string("/proc/stat").expect("cannot read /proc/stat");
-    // The first line has the sums of all processors: user, nice, system, idle. Then comes a line for each.
+    // The first line has the sums of all processors: user, nice, system, idle. Then comes a line
+    // for each.
     let processors = text.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
     let ticks = text.split_whitespace().nth(4).and_then(|word| word.parse::<u64>().ok());
     Duration::from_millis(TICK * ticks.expect("a number of ticks") / processors.max(1) as u64)

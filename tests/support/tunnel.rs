@@ -167,8 +167,8 @@ impl<'lab> Tunnel<'lab> {
         write_secret(&self.directory, name, text);
     }
 
-    /// Starts one tunnel for each identity, on machines 1, 2, …, and waits until all are attached. They have the
-    /// filter that `hushwire init` writes.
+    /// Starts one tunnel for each identity, on machines 1, 2, …, and waits until all are attached.
+    /// They have the filter that `hushwire init` writes.
     #[track_caller]
     pub(crate) fn start_all(lab: &'lab super::lab::Lab, identities: &[Identity]) -> Vec<Self> {
         Self::start_all_with(lab, GOSSIP_ONLY, identities)
@@ -357,7 +357,8 @@ fn write_secret(directory: &Scratch, name: &str, text: &str) {
     std::fs::set_permissions(&path, owner_only).expect("cannot change a file's mode");
 }
 
-/// Returns once the parent has polled the gossip port, which it does before it corrects the interface.
+/// Returns once the parent has polled the gossip port, which it does before it corrects the
+/// interface.
 pub(crate) fn wait_for_poll(tunnel: &Tunnel<'_>) {
     // The first correction may belong to a check that had already begun.
     for _ in 0..2 {
@@ -376,7 +377,8 @@ pub(crate) fn wait_for_cluster(tunnel: &Tunnel<'_>) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads the trace.
+/// Starts hushwire, and traces some system calls of the parent alone. Returns a function that reads
+/// the trace.
 pub(crate) fn start_traced<'lab>(
     machine: &'lab Machine,
     head: &str,

@@ -198,7 +198,8 @@ impl Wire {
         self.settle_with(|_, _| Delivery::Deliver);
     }
 
-    /// Delivers datagrams until none is left. `fate` gets true for datagrams from A, and decides about each.
+    /// Delivers datagrams until none is left. `fate` gets true for datagrams from A, and decides
+    /// about each.
     pub fn settle_with(&mut self, mut fate: impl FnMut(bool, &[u8]) -> Delivery) {
         for _ in 0..1000 {
             let (from_a, from_b) =

@@ -1,5 +1,6 @@
-//! Another WireGuard implementation in a machine, configured by `wg` and `ip`. wireguard-go, boringtun-cli and
-//! `hushwire NAME` have the same command line and the same protocol on the control socket.
+//! Another WireGuard implementation in a machine, configured by `wg` and `ip`. wireguard-go,
+//! boringtun-cli and `hushwire NAME` have the same command line and the same protocol on the
+//! control socket.
 
 use std::fmt::Write;
 
@@ -20,9 +21,9 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    /// Returns program, arguments, and the log message that follows the start of the control socket. The message is
-    /// empty if the socket listens before the interface exists. `wg` cannot be asked instead: it removes a socket
-    /// that is bound but does not listen yet.
+    /// Returns program, arguments, and the log message that follows the start of the control
+    /// socket. The message is empty if the socket listens before the interface exists. `wg` cannot
+    /// be asked instead: it removes a socket that is bound but does not listen yet.
     fn command_line(self) -> (&'static str, &'static [&'static str], &'static str) {
         const BORINGTUN: &str =
             concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools/bin/boringtun-cli");
@@ -96,8 +97,8 @@ pub(crate) struct End<'lab> {
 }
 
 impl End<'_> {
-    /// Returns the time of the last handshake in seconds since 1970; 0 if there was none. boringtun-cli shows the age
-    /// of the handshake instead.
+    /// Returns the time of the last handshake in seconds since 1970; 0 if there was none.
+    /// boringtun-cli shows the age of the handshake instead.
     pub(crate) fn latest_handshake(&self) -> u64 {
         self.shown("latest-handshakes", 1).parse().unwrap_or(0)
     }

@@ -6,8 +6,8 @@
 //!   +-----------------------------------------------------------------+
 //! ```
 //!
-//! `scripts/test.sh sys` runs them. The program `ip` shows the kernel's state. TUN names differ between tests, because
-//! `/proc/PID/fdinfo` shows the TUNs of all namespaces.
+//! `scripts/test.sh sys` runs them. The program `ip` shows the kernel's state. TUN names differ
+//! between tests, because `/proc/PID/fdinfo` shows the TUNs of all namespaces.
 
 mod descriptors;
 mod netns;

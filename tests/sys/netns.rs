@@ -15,8 +15,8 @@ const ALONE: &str = "HUSHWIRE_TEST_ALONE";
 
 /// Runs a test in a new process and a new network namespace.
 ///
-/// In a new process, because child processes of other tests have copies of all open descriptors until they execute
-/// their program, so that a closed TUN or port would still be in use.
+/// In a new process, because child processes of other tests have copies of all open descriptors
+/// until they execute their program, so that a closed TUN or port would still be in use.
 #[expect(clippy::disallowed_methods, reason = "tells the new process to run the test")]
 #[expect(clippy::print_stdout, clippy::print_stderr, reason = "prints the output of the test")]
 pub(crate) fn in_namespace(test: impl FnOnce() + Send) {
@@ -67,7 +67,8 @@ pub(crate) fn ip(arguments: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes a pair of veths in this namespace; the named one is down. Not every kernel has the dummy driver.
+/// Makes a pair of veths in this namespace; the named one is down. Not every kernel has the dummy
+/// driver.
 pub(crate) fn make_link(name: &str) {
     ip(&format!("link add {name} type veth peer name {name}-far"));
     ip(&format!("link set {name}-far up"));
@@ -96,7 +97,8 @@ pub(crate) fn drop_capabilities() {
     // _LINUX_CAPABILITY_VERSION_3 and this thread, then three empty sets of two words each.
     let header: [u32; 2] = [0x2008_0522, 0];
     let sets = [0u32; 6];
-    // SAFETY: capset reads a header of two words and sets of six, and affects only the calling thread.
+    // SAFETY: capset reads a header of two words and sets of six, and affects only the calling
+    // thread.
     let result = unsafe { libc::syscall(libc::SYS_capset, header.as_ptr(), sets.as_ptr()) };
     assert_eq!(result, 0, "capset: {}", std::io::Error::last_os_error());
 }

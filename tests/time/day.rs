@@ -25,8 +25,8 @@ fn loss_of_20_percent_causes_no_gap_of_3_s() {
         assert_eq!(flow.twice, 0, "{}", net.report());
         assert!(flow.silence < seconds(3), "{}", net.report());
     }
-    // An hour has 30 rekeys. Each takes one initiation, or two if both ends begin, and more if an initiation or its
-    // response is lost.
+    // An hour has 30 rekeys. Each takes one initiation, or two if both ends begin, and more if an
+    // initiation or its response is lost.
     println!("{worst_hour} initiations in the worst hour; {:?}", net.drops());
     let limit = 2.0 * 30.0 / (1.0 - LOSS).powi(2) * 1.25;
     assert!((worst_hour as f64) < limit, "{worst_hour} of {limit}: {}", net.report());

@@ -1,11 +1,13 @@
-//! The gossip of two Alertmanagers: a healthy link carries it once, and an outage delays it by less than a second.
+//! The gossip of two Alertmanagers: a healthy link carries it once, and an outage delays it by less
+//! than a second.
 
 use std::time::Duration;
 
 use crate::net::{Net, Path, millis, seconds, seed};
 use crate::wire::Delivery;
 
-/// Number of times that memberlist sends a message to a cluster of up to nine (Alertmanager's `RetransmitMult`).
+/// Number of times that memberlist sends a message to a cluster of up to nine (Alertmanager's
+/// `RetransmitMult`).
 const TIMES: usize = 3;
 /// The time between two repeats (`GossipInterval`).
 const INTERVAL: Duration = millis(200);
@@ -63,7 +65,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a probe or its answer. They carry messages, too, so that all repeats of one may be lost within 300 ms.
+    /// Sends a probe or its answer. They carry messages, too, so that all repeats of one may be
+    /// lost within 300 ms.
     fn send_probe(&mut self, a: bool) -> u64 {
         let packet = self.net.send(a);
         let messages = self.messages.iter_mut().filter(|message| message.from_a == a);
@@ -150,7 +153,8 @@ fn gossip_of_an_outage_arrives_within_a_second_after_it() {
             cluster.run(outage - first_part);
             cluster.net.fate = Box::new(|_, _| Delivery::Deliver);
             let end = cluster.net.now();
-            // With other seeds, a few outages in a thousand need up to 1.5 s: the first keepalive may take a second.
+            // With other seeds, a few outages in a thousand need up to 1.5 s: the first keepalive
+            // may take a second.
             cluster.run(seconds(1));
             let made = cluster.messages.iter().filter(|message| message.made < end);
             let missing = made.filter(|message| !cluster.has_arrived(message)).count();

@@ -66,7 +66,8 @@ fn lost_handshake_message_delays_packets_by_a_second() {
     }
 }
 
-/// boringtun deletes every session 90 s after an unanswered initiation, so a late response must count as an answer.
+/// boringtun deletes every session 90 s after an unanswered initiation, so a late response must
+/// count as an answer.
 #[test]
 fn late_response_makes_a_lasting_session() {
     for lost in ["newer response", "none"] {
@@ -117,7 +118,8 @@ fn packets_of_the_previous_session_still_arrive() {
     assert!(initiations(&net) >= 5, "{}", net.report());
 }
 
-/// boringtun computes a session's age from its last timestamp, which must not be that of an abandoned handshake.
+/// boringtun computes a session's age from its last timestamp, which must not be that of an
+/// abandoned handshake.
 #[test]
 fn session_after_an_abandoned_handshake_lasts_180_s() {
     for (talk, quiet) in [(1, 2), (30, 100), (30, 7200), (100, 2)] {

@@ -178,8 +178,8 @@ fn packets_from_a_foreign_address_are_named() {
     assert_up(&net);
 }
 
-/// An Alertmanager that has started before the overlay repeats the first packet of a connection, from another address of
-/// its machine.
+/// An Alertmanager that has started before the overlay repeats the first packet of a connection,
+/// from another address of its machine.
 #[test]
 fn connection_from_before_the_overlay_is_no_trouble() {
     let mut net = connected(5);

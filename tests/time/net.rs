@@ -1,5 +1,6 @@
-//! Two devices joined by a path that delays, loses, duplicates and reorders datagrams, over hours of virtual time. `now`
-//! and boringtun's mock clock advance together from event to event, without sleeping.
+//! Two devices joined by a path that delays, loses, duplicates and reorders datagrams, over hours
+//! of virtual time. `now` and boringtun's mock clock advance together from event to event, without
+//! sleeping.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -43,7 +44,8 @@ pub struct Path {
     pub loss: f64,
     /// Share of datagrams that arrive twice.
     pub twice: f64,
-    /// Share of datagrams that are delayed by up to half a second, so that later ones overtake them.
+    /// Share of datagrams that are delayed by up to half a second, so that later ones overtake
+    /// them.
     pub held: f64,
 }
 
@@ -238,8 +240,9 @@ impl Net {
     ///
     /// Its wall clock was set back by `set_back`.
     pub fn restart(&mut self, a: bool, set_back: Duration) {
-        // boringtun stamps initiations with the wall clock, plus the time since its mock clock started. The wall clock does
-        // not advance here, so a device made now would send older stamps, which count as replays. Make it at time zero.
+        // boringtun stamps initiations with the wall clock, plus the time since its mock clock
+        // started. The wall clock does not advance here, so a device made now would send older
+        // stamps, which count as replays. Make it at time zero.
         MockClock::set_time(set_back);
         let (seed, now, gossip) = (self.rng.u64(..), self.wire.now, self.gossip.clone());
         let (new, other) = self.pair(a);
@@ -307,7 +310,8 @@ impl Net {
         self.advance(end);
     }
 
-    /// Advances the time until `done` returns true. Returns how long that took, or `None` after `time`.
+    /// Advances the time until `done` returns true. Returns how long that took, or `None` after
+    /// `time`.
     pub fn run_until(
         &mut self,
         time: Duration,

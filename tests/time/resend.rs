@@ -1,4 +1,5 @@
-//! The resend buffer: gossip of the last 30 s arrives after any kind of outage, and what does not is counted.
+//! The resend buffer: gossip of the last 30 s arrives after any kind of outage, and what does not
+//! is counted.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ fn gossip_for(net: &mut Net, time: Duration) {
     net.send_from(None, INTERVAL);
 }
 
-/// Returns the number of A's packets that have not arrived, and the number that A has counted as expired.
+/// Returns the number of A's packets that have not arrived, and the number that A has counted as
+/// expired.
 fn missing_and_expired(net: &Net) -> (u64, u64) {
     let expired = net.wire.a.peer(net.wire.now, &net.wire.b).drops.gossip_expired();
     (net.flows[0].sent - net.flows[0].delivered, expired)

@@ -1,4 +1,5 @@
-//! When a device ends its Alertmanager's connection attempts to an unreachable peer, and when it leaves them alone.
+//! When a device ends its Alertmanager's connection attempts to an unreachable peer, and when it
+//! leaves them alone.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -288,7 +289,8 @@ impl Mesh {
         ack
     }
 
-    /// Sends a message to the second machine three times, each on a new connection, with a pause after it.
+    /// Sends a message to the second machine three times, each on a new connection, with a pause
+    /// after it.
     fn exchange_every(&mut self, pause: Duration, message: &[u8]) {
         for _ in 0..3 {
             let open = self.establish(2);
@@ -337,7 +339,8 @@ impl Mesh {
         ends
     }
 
-    /// Advances the time from timer to timer, and returns what has ended connections of the first machine.
+    /// Advances the time from timer to timer, and returns what has ended connections of the first
+    /// machine.
     fn run(&mut self, time: Duration) -> Vec<End> {
         let end = self.now + time;
         self.deliver();

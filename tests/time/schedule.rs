@@ -1,4 +1,5 @@
-//! The schedule of handshakes and keepalives: section 6 of the WireGuard paper, with the exceptions in src/tunnel/timers.rs.
+//! The schedule of handshakes and keepalives: section 6 of the WireGuard paper, with the exceptions
+//! in src/tunnel/timers.rs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -186,7 +187,8 @@ fn session_keys_are_deleted_after_180_s_without_traffic() {
             lose_all(&mut net);
             net.run(seconds(178));
             assert_eq!(wiped.0.load(Ordering::Relaxed), 0);
-            // Another test may have logged this event for the first time while the subscriber was set, which then misses it.
+            // Another test may have logged this event for the first time while the subscriber was
+            // set, which then misses it.
             tracing::callsite::rebuild_interest_cache();
             net.run(seconds(4));
             assert_eq!(wiped.0.load(Ordering::Relaxed), sessions, "{}", net.report());

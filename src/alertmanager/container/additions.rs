@@ -28,7 +28,8 @@ pub(crate) struct Additions<'a> {
 }
 
 impl<'a> Additions<'a> {
-    /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its options and `--`.
+    /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its
+    /// options and `--`.
     pub(crate) fn of(container: &'a Inspected, launcher: &'a [String]) -> Option<Self> {
         let mut directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
         directories.retain(|directory| !container.mounts_from_host(directory));
@@ -146,7 +147,8 @@ impl<'a> Additions<'a> {
         text
     }
 
-    /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the anonymous volume.
+    /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the
+    /// anonymous volume.
     fn volumes(&self, storage: &str) -> Vec<String> {
         let directories = self.directories.iter().map(|it| format!("{it}:{it}:ro"));
         let storage = self.volume.map(|it| format!("{storage}:{}", it.destination.display()));
@@ -162,7 +164,8 @@ fn remove_flag(words: &mut Vec<String>, name: &str) {
     }
 }
 
-/// Returns true for an anonymous volume of an earlier container, which Compose passes on by its generated name.
+/// Returns true for an anonymous volume of an earlier container, which Compose passes on by its
+/// generated name.
 fn is_inherited(container: &Inspected, mount: &Mount) -> bool {
     container.details.service().is_some()
         && mount.name.len() == 64
@@ -197,7 +200,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the instructions for a stopped container of the stock image, after a change to Docker's report.
+    /// Returns the instructions for a stopped container of the stock image, after a change to
+    /// Docker's report.
     fn instructions(change: impl FnOnce(&mut Value)) -> Option<String> {
         render(Some(9094), change)
     }

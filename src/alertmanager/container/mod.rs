@@ -104,7 +104,8 @@ impl Inspected {
         self.details.mount_of(Path::new(LAUNCHER)).is_some_and(|mount| mount.kind == "volume")
     }
 
-    /// Returns the launcher's path and options, if the container's command has them, even within a shell line.
+    /// Returns the launcher's path and options, if the container's command has them, even within a
+    /// shell line.
     pub(crate) fn launcher(&self) -> Option<(PathBuf, Vec<String>)> {
         let line = self.details.command().join(" ");
         let words: Vec<_> = line.split_whitespace().collect();

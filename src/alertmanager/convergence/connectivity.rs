@@ -1,4 +1,5 @@
-//! Checks that all members reach each other: by their member lists, and by the tunnel between each pair.
+//! Checks that all members reach each other: by their member lists, and by the tunnel between each
+//! pair.
 //!
 //! The member lists alone do not prove connectivity. memberlist also probes through a third member,
 //! so two members that cannot reach each other stay listed until the third member restarts.

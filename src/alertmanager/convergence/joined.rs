@@ -334,7 +334,8 @@ pub(crate) fn own_member(config: &Config) -> Option<Member> {
     })
 }
 
-/// Returns why the members that answer on the overlay are not one cluster. Those that do not answer are ignored.
+/// Returns why the members that answer on the overlay are not one cluster. Those that do not answer
+/// are ignored.
 ///
 /// `members` must begin with this machine's member. Call this in that member's network namespace.
 pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
@@ -376,7 +377,8 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
 
 /// Sorts the machines by the state of their tunnels.
 ///
-/// A machine from which nothing has arrived may be off, and counts as absent. Any other broken tunnel is a failure.
+/// A machine from which nothing has arrived may be off, and counts as absent. Any other broken
+/// tunnel is a failure.
 fn sort_machines(
     own: Member,
     config: &Config,
@@ -454,7 +456,8 @@ fn describe_out_of_reach(address: SocketAddr, config: &Config, absent: &[String]
     }
 }
 
-/// Returns why the responders are not one cluster of several members. The first one is the local member.
+/// Returns why the responders are not one cluster of several members. The first one is the local
+/// member.
 fn splits(responders: &[Responder]) -> Vec<String> {
     let Some((local, others)) = responders.split_first() else { return Vec::new() };
     let alone = |member: &Responder| format!("{}'s Alertmanager runs alone", member.machine);

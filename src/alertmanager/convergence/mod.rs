@@ -172,7 +172,8 @@ impl Convergence {
         })
     }
 
-    /// Requests the state of all members, as often as their comparison needs. `now` is the Unix time.
+    /// Requests the state of all members, as often as their comparison needs. `now` is the Unix
+    /// time.
     fn exchange(
         &mut self,
         members: &[Member],
@@ -236,7 +237,8 @@ impl Convergence {
         Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
     }
 
-    /// Names the members outside the overlay, unless the local Alertmanager listens on all addresses, as in a migration.
+    /// Names the members outside the overlay, unless the local Alertmanager listens on all
+    /// addresses, as in a migration.
     fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
         let gossip = observed.and_then(|it| it.gossip);
         if !self.config.is_strict() && gossip.is_some_and(|address| address.ip().is_unspecified()) {
@@ -290,7 +292,8 @@ impl Convergence {
     }
 }
 
-/// Returns what a poll could not check. `unknown` are the pairs of machines of which neither has reported.
+/// Returns what a poll could not check. `unknown` are the pairs of machines of which neither has
+/// reported.
 fn unchecked(
     unknown: &[String],
     local: Option<&Local>,

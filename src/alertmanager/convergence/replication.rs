@@ -1,7 +1,8 @@
 //! Checks that every member has every silence and notification, in bounded memory.
 //!
-//! New entries are always in flight to some member. So a first pass records a baseline, and later passes check that
-//! each member has caught up with it. A state that exceeds [`MAX_ENTRIES`] is compared one key range at a time.
+//! New entries are always in flight to some member. So a first pass records a baseline, and later
+//! passes check that each member has caught up with it. A state that exceeds [`MAX_ENTRIES`] is
+//! compared one key range at a time.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -12,7 +13,8 @@ use crate::alertmanager::memberlist::{Entry, Kind, Member};
 
 /// The maximum number of entries in one baseline. Each takes about 40 bytes.
 const MAX_ENTRIES: usize = 200_000;
-/// Entries that expire within this many seconds are ignored: each member deletes them by its own clock.
+/// Entries that expire within this many seconds are ignored: each member deletes them by its own
+/// clock.
 const CLOCK_MARGIN: i64 = 60;
 
 /// Receives an entry and the index of the member that has it.
@@ -37,7 +39,8 @@ impl Replication {
         mut pass: impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
         let horizon = now + CLOCK_MARGIN;
-        // A failed pass drops the baseline: a member that was unreachable may return with other entries.
+        // A failed pass drops the baseline: a member that was unreachable may return with other
+        // entries.
         let mut baseline = self.baseline.take();
         let mut first_key = 0;
 

@@ -1,4 +1,5 @@
-//! Checks that each member can notify: it has settled, its start delay is over, and Prometheus has resent its alerts.
+//! Checks that each member can notify: it has settled, its start delay is over, and Prometheus has
+//! resent its alerts.
 //!
 //! A new Alertmanager sends no notifications while it settles. It also has no alerts, because
 //! alerts are neither stored nor gossiped. We can read `ready` only from the local API. For other
@@ -16,7 +17,8 @@ use crate::alertmanager::memberlist::{Alive, Member};
 const STARTUP_MARGIN: f64 = 1.0;
 /// A start time further in the future than this many seconds comes from a wrong clock.
 const MAX_CLOCK_SKEW: f64 = 60.0;
-/// Seconds to wait for a running Alertmanager to open its API. It first joins its peers, for up to 10 s each.
+/// Seconds to wait for a running Alertmanager to open its API. It first joins its peers, for up to
+/// 10 s each.
 const API_OPEN_TIMEOUT: f64 = 60.0;
 
 /// The state that the local Alertmanager's API reports.
@@ -114,7 +116,8 @@ impl Warmup {
         if local.is_some_and(|local| local.api.is_closed()) {
             self.api_closed_at = Some(now);
         }
-        // A member that fails to respond is forgotten, because it may restart under the same --cluster.peer-name.
+        // A member that fails to respond is forgotten, because it may restart under the same
+        // --cluster.peer-name.
         self.first_seen
             .retain(|seen, _| lists.iter().any(|(member, _)| member.address == seen.address));
 
@@ -185,7 +188,8 @@ impl Warmup {
     }
 }
 
-/// Returns the Unix time in a ULID, which is Alertmanager's name unless it has `--cluster.peer-name`.
+/// Returns the Unix time in a ULID, which is Alertmanager's name unless it has
+/// `--cluster.peer-name`.
 fn ulid_time(name: &[u8]) -> Option<f64> {
     const DIGITS: &[u8] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
     let digits = name.iter().map(|digit| DIGITS.iter().position(|it| it == digit));

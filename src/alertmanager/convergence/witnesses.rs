@@ -24,7 +24,8 @@ pub(super) struct Reporters {
 }
 
 impl Reporters {
-    /// Records the outcome of a request. Returns true if the report is missing, and a later request may get it.
+    /// Records the outcome of a request. Returns true if the report is missing, and a later request
+    /// may get it.
     pub(super) fn awaits(&mut self, key: &str, has_reported: bool) -> bool {
         if has_reported {
             self.known.insert(key.to_owned());

@@ -116,7 +116,8 @@ pub(crate) fn load_settled(name: &str) -> io::Result<Service> {
     Ok(service)
 }
 
-/// Returns true if an earlier `attach`, finished or not, has put a service's record or its process on the overlay.
+/// Returns true if an earlier `attach`, finished or not, has put a service's record or its process
+/// on the overlay.
 pub(crate) fn has_begun(service: &Service) -> bool {
     let running = service.alertmanager().and_then(|process| process.launch_mode());
     [record::launch_mode(service.name()), running].contains(&Some(LaunchMode::Overlay))
@@ -265,7 +266,8 @@ fn cannot_wrap(name: &str) -> String {
     )
 }
 
-/// Restarts a service, and waits until its Alertmanager is seen in the state that its record asks for.
+/// Restarts a service, and waits until its Alertmanager is seen in the state that its record asks
+/// for.
 fn restart_and_verify(
     service: &Service,
     mode: Option<Mode<'_>>,
@@ -415,7 +417,8 @@ pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
     address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
 }
 
-/// Returns the Alertmanagers of this network namespace. If a unit is attached, containers without the launcher are omitted.
+/// Returns the Alertmanagers of this network namespace. If a unit is attached, containers without
+/// the launcher are omitted.
 pub(crate) fn possible_members() -> Vec<Process> {
     let mut here: Vec<_> =
         discover::alertmanagers().filter(Process::is_in_this_namespace).collect();
@@ -425,7 +428,8 @@ pub(crate) fn possible_members() -> Vec<Process> {
     here
 }
 
-/// Explains why no Alertmanager of this machine is on the overlay, with the command or the line that fixes it.
+/// Explains why no Alertmanager of this machine is on the overlay, with the command or the line
+/// that fixes it.
 pub(crate) fn explain() -> Option<String> {
     let here = possible_members();
     if let Some(advice) = here.iter().find_map(Process::wrapper_advice) {

@@ -1,4 +1,5 @@
-//! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at each start.
+//! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at
+//! each start.
 //!
 //! The drop-in does not change a unit that sets its own address flags. `hushwire attach` supersedes
 //! the drop-in.
@@ -38,7 +39,8 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     }
 
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
-    // Without an answer from systemd, the command is taken to be Debian's, which has no flag besides `$ARGS`.
+    // Without an answer from systemd, the command is taken to be Debian's, which has no flag
+    // besides `$ARGS`.
     if let Ok(service) = Service::load(UNIT) {
         given.extend(service.command().into_iter().map(OsString::from));
     }

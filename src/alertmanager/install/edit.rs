@@ -1,7 +1,8 @@
-//! `alertmanager-flags --remove-from`: removes the overlay's flags from an environment file, a unit or a script.
+//! `alertmanager-flags --remove-from`: removes the overlay's flags from an environment file, a unit
+//! or a script.
 //!
-//! This is the only code that edits a file of the operator. It refuses whatever it cannot parse, keeps a backup, and
-//! replaces the file atomically.
+//! This is the only code that edits a file of the operator. It refuses whatever it cannot parse,
+//! keeps a backup, and replaces the file atomically.
 
 use std::io;
 use std::ops::Range;
@@ -145,7 +146,8 @@ fn flatten(words: Vec<Word>, all: &mut Vec<Word>) -> Result<(), Unclosed> {
     Ok(())
 }
 
-/// Returns the host in a flag, without the port that the operator may have chosen. `:9094` stays as it is.
+/// Returns the host in a flag, without the port that the operator may have chosen. `:9094` stays as
+/// it is.
 fn host(flag: &str) -> &str {
     let (_, value) = flag.split_once(['=', ' ']).unwrap_or_default();
     value.rsplit_once(':').map(|(host, _)| host).filter(|host| !host.is_empty()).unwrap_or(value)

@@ -1,4 +1,5 @@
-//! Changes how an Alertmanager starts, and undoes that. It runs as root, from a command or a package script.
+//! Changes how an Alertmanager starts, and undoes that. It runs as root, from a command or a
+//! package script.
 //!
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
 //! - [`port_holder`]: another program that has the gossip port

@@ -68,7 +68,8 @@ impl Plan {
     /// Returns the runtime and ID of each container that the launcher has put on the overlay. After
     /// a restart, its Alertmanager will run alone.
     ///
-    /// Call it after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto the overlay.
+    /// Call it after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto the
+    /// overlay.
     pub(crate) fn containers(&self) -> BTreeSet<(&'static str, String)> {
         // Give a launcher that has just read its membership time to exec Alertmanager.
         sleep(EXEC_MARGIN);
@@ -123,7 +124,8 @@ impl Plan {
         }
     }
 
-    /// Restarts the services without the overlay. A failed restart is reported, and does not stop the others.
+    /// Restarts the services without the overlay. A failed restart is reported, and does not stop
+    /// the others.
     pub(crate) fn detach_services(&self, report: impl Fn(io::Error)) -> io::Result<()> {
         if self.services.is_empty() {
             return Ok(());
@@ -196,7 +198,8 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
     process.may_gossip() && process.flags().addresses().iter().any(|flag| mentions(flag, addresses))
 }
 
-/// Returns the fix for a line that keeps a service from starting after the uninstall, whatever its record says.
+/// Returns the fix for a line that keeps a service from starting after the uninstall, whatever its
+/// record says.
 fn line_fix(line: &str, addresses: &BTreeSet<IpAddr>) -> Option<&'static str> {
     if web_address_in(line).is_some_and(|web| mentions(web, addresses)) {
         Some("Give its API an address outside the overlay.")

@@ -1,4 +1,5 @@
-//! Verifies an Alertmanager that was just restarted: that it is up, and which of its peers have joined.
+//! Verifies an Alertmanager that was just restarted: that it is up, and which of its peers have
+//! joined.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -40,7 +41,8 @@ impl Started {
             .then_some(Self { process, gossip: observed.gossip })
     }
 
-    /// Returns true if the started Alertmanager's gossip port drops even this machine's connections, as behind `IPAddressDeny=`.
+    /// Returns true if the started Alertmanager's gossip port drops even this machine's
+    /// connections, as behind `IPAddressDeny=`.
     pub(crate) fn is_unreachable(&self) -> bool {
         let Some(address) = self.gossip else { return false };
         let label = self.process.flags().label();

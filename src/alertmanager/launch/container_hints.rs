@@ -12,7 +12,8 @@ const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertma
 const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
     `hushwire doctor`. Without the package, use `hushwire run` in place of `hushwire exec`, or start your sidecar";
 
-/// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has its address.
+/// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has
+/// its address.
 pub(super) fn missing_overlay(sources: &Sources) -> Option<String> {
     // Under `hushwire run`, the tunnel writes its own reason to the same log.
     if !is_in_container() || platform::is_under_run() {

@@ -63,7 +63,8 @@ impl Launcher {
             log(hint);
         }
 
-        // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a restart.
+        // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a
+        // restart.
         loop {
             // Read this before `check`. In the other order, if the overlay came up between the two
             // calls, Alertmanager would start without it and never be restarted.
@@ -79,7 +80,8 @@ impl Launcher {
         }
     }
 
-    /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the overlay now.
+    /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the
+    /// overlay now.
     pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
         let membership = self.sources.find();
         let mut words = vec![self.program().to_owned()];
@@ -253,7 +255,8 @@ impl Launcher {
         self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
     }
 
-    /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager inherits it.
+    /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager
+    /// inherits it.
     fn turn_leave_off(&self, membership: &Membership) -> Option<UnixDatagram> {
         if self.adds_timers {
             return None;

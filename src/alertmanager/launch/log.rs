@@ -1,4 +1,5 @@
-//! The messages of the launcher and of `hushwire run`, which go to the standard error that Alertmanager inherits.
+//! The messages of the launcher and of `hushwire run`, which go to the standard error that
+//! Alertmanager inherits.
 
 use std::io::{self, Write};
 

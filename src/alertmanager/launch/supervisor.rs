@@ -107,7 +107,8 @@ impl Supervisor<'_> {
         false
     }
 
-    /// Stops Alertmanager. If the launcher is told to stop meanwhile, it exits instead of returning.
+    /// Stops Alertmanager. If the launcher is told to stop meanwhile, it exits instead of
+    /// returning.
     fn stop_for_restart(mut self) -> io::Result<()> {
         log("the overlay is up: restarting Alertmanager");
         stop_descendant(self.process());

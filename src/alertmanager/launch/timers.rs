@@ -1,7 +1,7 @@
 //! The cluster timers that the launcher sets, because Alertmanager's own defaults assume a LAN.
 //!
-//! A timer that the operator has set is never added: Alertmanager refuses a repeated flag. The values come from the
-//! benchmark in tests/notifications.
+//! A timer that the operator has set is never added: Alertmanager refuses a repeated flag. The
+//! values come from the benchmark in tests/notifications.
 
 use std::time::Duration;
 

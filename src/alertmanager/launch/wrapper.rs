@@ -102,7 +102,8 @@ impl Invocation {
 }
 
 impl Wrapper {
-    /// Returns the wrapper among the words in front of Alertmanager's binary; `None` for a plain prefix.
+    /// Returns the wrapper among the words in front of Alertmanager's binary; `None` for a plain
+    /// prefix.
     ///
     /// `binary` is the index of Alertmanager's binary in `command`. If it is `None`, one of the
     /// words must start Alertmanager indirectly.
@@ -249,7 +250,8 @@ impl Wrapper {
             }
             for path in line.included(directory, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
-                    // A script often reads a file only if it can, so an error here is no reason to withhold the flags.
+                    // A script often reads a file only if it can, so an error here is no reason to
+                    // withhold the flags.
                     let lines = File::open(&path).and_then(|file| read_lines(file, &path));
                     added.extend(lines.unwrap_or_default());
                 }
@@ -461,7 +463,8 @@ fn is_our_log_line(line: &str) -> bool {
     messages.any(|message| LOG_LINES.iter().any(|start| message.starts_with(start)))
 }
 
-/// Returns a line up to its comment. In doubt, as after a backslash or in a subshell, the rest counts as code.
+/// Returns a line up to its comment. In doubt, as after a backslash or in a subshell, the rest
+/// counts as code.
 fn without_comment(line: &str) -> &str {
     if line.trim_start().starts_with('#') {
         return "";

@@ -100,7 +100,8 @@ pub(crate) fn fetch_members(
     fetch_states(members, label, timeout, |_, _| {})
 }
 
-/// Requests the full state of all members concurrently, from the network namespace of the calling thread.
+/// Requests the full state of all members concurrently, from the network namespace of the calling
+/// thread.
 ///
 /// `visit` receives each entry as it arrives, with the index of its member.
 pub(crate) fn fetch_states(

@@ -1,4 +1,5 @@
-//! The push/pull exchange of hashicorp/memberlist: an empty request, and Alertmanager's state as the response.
+//! The push/pull exchange of hashicorp/memberlist: an empty request, and Alertmanager's state as
+//! the response.
 //!
 //! The response is parsed as it arrives, in constant memory, so its size has no limit.
 
@@ -57,7 +58,8 @@ pub(super) fn request(label: &str) -> Vec<u8> {
 /// Parses a push/pull response, passes each entry to `visit`, and returns the members.
 ///
 /// # Errors
-/// `UnexpectedEof` if the response is truncated, `InvalidData` if it is malformed, or the error of the stream.
+/// `UnexpectedEof` if the response is truncated, `InvalidData` if it is malformed, or the error of
+/// the stream.
 pub fn read_state(response: impl BufRead, visit: &mut dyn FnMut(Entry)) -> io::Result<Alive> {
     read_with_suspects(response, visit).map(|list| list.alive)
 }
@@ -142,7 +144,8 @@ fn entry(reader: &mut Reader<impl BufRead>, end: u64, kind: Kind) -> io::Result<
     Ok(Entry { kind, key: key.finish(), updated, expires: expires.seconds })
 }
 
-/// Reads the silence or the notification within an entry: hashes what identifies it, and sets the time of its last change.
+/// Reads the silence or the notification within an entry: hashes what identifies it, and sets the
+/// time of its last change.
 fn content(
     reader: &mut Reader<impl BufRead>,
     end: u64,

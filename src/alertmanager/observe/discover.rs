@@ -1,4 +1,5 @@
-//! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of their details.
+//! Finds running Alertmanagers in `/proc`, including those in containers. Only root sees all of
+//! their details.
 //!
 //! A process may exit at any moment. So a value that cannot be read is returned as empty or `None`,
 //! rather than as an error.
@@ -20,14 +21,16 @@ use crate::alertmanager::launch_mode::LaunchMode;
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 
-/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it was started.
+/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it
+/// was started.
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
 /// The variable that tells `attach` why the launcher has started Alertmanager alone.
 pub(crate) const REASON_VARIABLE: &str = "HUSHWIRE_EXEC_REASON";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has not passed the
 /// launcher's flags on to Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
-/// The variable that tells `doctor` why a step of a migration was not taken, and in a second line the fix.
+/// The variable that tells `doctor` why a step of a migration was not taken, and in a second line
+/// the fix.
 pub(crate) const REFUSAL_VARIABLE: &str = "HUSHWIRE_EXEC_REFUSAL";
 
 /// A running process.

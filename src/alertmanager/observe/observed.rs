@@ -92,7 +92,8 @@ impl Observed {
         self.api.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
-    /// Returns Alertmanager's cluster label, which is empty if it has none; `None` if its flags are hidden.
+    /// Returns Alertmanager's cluster label, which is empty if it has none; `None` if its flags are
+    /// hidden.
     pub(crate) fn label(&self) -> Option<String> {
         self.flags.as_ref().map(Flags::label)
     }
@@ -114,7 +115,8 @@ impl Observed {
     }
 }
 
-/// Returns true if a process has a gossip port. Unlike the rest of this module, it enters that process's namespace.
+/// Returns true if a process has a gossip port. Unlike the rest of this module, it enters that
+/// process's namespace.
 pub(crate) fn owns_gossip_port(process: Process) -> bool {
     process.in_its_netns(|| gossip_port(process, &listeners::all())).flatten().is_some()
 }
@@ -132,7 +134,8 @@ fn gossip_port(process: Process, listeners: &[Listener]) -> Option<SocketAddr> {
     own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address)
 }
 
-/// Returns the members outside the overlay, to which the others send plaintext unless `strict` blocks it.
+/// Returns the members outside the overlay, to which the others send plaintext unless `strict`
+/// blocks it.
 pub(crate) fn strays<'a>(
     config: &Config,
     lists: impl IntoIterator<Item = &'a Alive>,

@@ -1,8 +1,9 @@
 //! Lists the listening sockets of a network namespace, and the users who own them. This needs no
 //! privileges.
 //!
-//! The source is sock_diag, which does not walk through all connections of the machine, so the daemon can poll it.
-//! Commands fall back to `/proc/net` where the kernel or a sandbox has no sock_diag.
+//! The source is sock_diag, which does not walk through all connections of the machine, so the
+//! daemon can poll it. Commands fall back to `/proc/net` where the kernel or a sandbox has no
+//! sock_diag.
 
 use std::collections::BTreeSet;
 use std::mem::offset_of;
@@ -12,7 +13,8 @@ use std::{fs, io};
 use crate::sys::kernel_structs::{InetDiagMsg, InetDiagReq};
 use crate::sys::netlink::{Netlink, bytes_at, message, put_at};
 
-/// From `linux/sock_diag.h` and `net/tcp_states.h`. An unconnected UDP socket is in the state `TCP_CLOSE`.
+/// From `linux/sock_diag.h` and `net/tcp_states.h`. An unconnected UDP socket is in the state
+/// `TCP_CLOSE`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const TCP_ESTABLISHED: u32 = 1;
 const TCP: Protocol = Protocol { name: "tcp", number: libc::IPPROTO_TCP, listening: 10 };
@@ -81,7 +83,8 @@ impl Sockets {
     }
 }
 
-/// Returns the hosts that have a TCP connection to a local port. This walks through all connections.
+/// Returns the hosts that have a TCP connection to a local port. This walks through all
+/// connections.
 pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
     let client = |line: &str| {
         let socket = parse_line(line, TCP_ESTABLISHED)?;

@@ -1,7 +1,8 @@
-//! Finds a running `hushwire run` and its Alertmanager, so that other commands can adapt their advice.
+//! Finds a running `hushwire run` and its Alertmanager, so that other commands can adapt their
+//! advice.
 //!
-//! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read only
-//! the command line and the status.
+//! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read
+//! only the command line and the status.
 
 use std::ffi::OsStr;
 use std::net::SocketAddr;

@@ -122,7 +122,8 @@ impl Service {
             || ["RootDirectory", "RootImage"].iter().any(|root| !self.get(root).is_empty())
     }
 
-    /// Returns true if Alertmanager's binary is a word of `ExecStart`, perhaps behind a prefix such as `nice`.
+    /// Returns true if Alertmanager's binary is a word of `ExecStart`, perhaps behind a prefix such
+    /// as `nice`.
     pub(crate) fn is_direct(&self) -> bool {
         self.binary().is_some()
     }
@@ -172,7 +173,8 @@ impl Service {
         command.split('\0').map(str::to_owned).collect()
     }
 
-    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that are not scanned.
+    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that
+    /// are not scanned.
     pub(crate) fn may_run_alertmanager(&self) -> bool {
         let mentions = |text: &str| text.to_lowercase().contains("alertmanager");
         self.is_direct()
@@ -223,7 +225,8 @@ impl Service {
         words
     }
 
-    /// Returns the operator's files that decide its command: unit, drop-ins, environment files, script and `@file`.
+    /// Returns the operator's files that decide its command: unit, drop-ins, environment files,
+    /// script and `@file`.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let units = self.0.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
 
@@ -272,7 +275,8 @@ impl Service {
         self.lines().into_iter().find_map(|line| Some((address_flag_in(&line.text)?, line)))
     }
 
-    /// Returns the line in which a wrapper seems to start Alertmanager, and the position of its binary there.
+    /// Returns the line in which a wrapper seems to start Alertmanager, and the position of its
+    /// binary there.
     pub(crate) fn wrapper_line(&self) -> Option<(Line, usize)> {
         self.lines()
             .into_iter()
@@ -356,7 +360,8 @@ impl Service {
     }
 }
 
-/// Returns the names of the services that may run an Alertmanager, from unit files, processes and records.
+/// Returns the names of the services that may run an Alertmanager, from unit files, processes and
+/// records.
 fn candidate_units() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
 

@@ -2,7 +2,8 @@
 //! Alertmanager. This module manages the records, and the two scripts that read them: a systemd
 //! generator and the launch script.
 //!
-//! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a rollback and a purge.
+//! None of these files belongs to the package, or lies in `/etc/hushwire`: they must outlive a
+//! rollback and a purge.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -91,7 +92,8 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
-/// Returns the launch mode that a unit's record asks for; `None` without a record, or if that depends on the unit's flags.
+/// Returns the launch mode that a unit's record asks for; `None` without a record, or if that
+/// depends on the unit's flags.
 pub(crate) fn launch_mode(unit: &str) -> Option<LaunchMode> {
     let text = read(unit)?;
     let value = |key| text.lines().find_map(|line| line.strip_prefix(key));

@@ -1,6 +1,7 @@
 //! The `Name=value` lines of a systemd unit, from its files or from `systemctl show`.
 //!
-//! Sections are ignored, and nothing is expanded. `generator.sh` has a reader of its own, since it runs without the binary.
+//! Sections are ignored, and nothing is expanded. `generator.sh` has a reader of its own, since it
+//! runs without the binary.
 
 use crate::alertmanager::words;
 

@@ -1,7 +1,8 @@
 //! `hushwire alertmanager-flags`: prints the cluster flags for the Alertmanager of this machine.
 //!
-//! The flags have overlay addresses, never host names, which resolve to the underlay. `--cluster.peer-name` is printed
-//! only on request, because Alertmanager before 0.30 exits with an error when it gets this flag.
+//! The flags have overlay addresses, never host names, which resolve to the underlay.
+//! `--cluster.peer-name` is printed only on request, because Alertmanager before 0.30 exits with an
+//! error when it gets this flag.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

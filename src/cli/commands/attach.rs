@@ -1,4 +1,5 @@
-//! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the overlay, and take it off.
+//! `hushwire attach` and `hushwire detach`: put the Alertmanager of a systemd service on the
+//! overlay, and take it off.
 //!
 //! [`attach_container`] does the same for `docker:NAME`.
 
@@ -457,7 +458,8 @@ fn config_of(unit: &str) -> PathBuf {
     record::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
-/// Returns a warning if the firewall still has the rules of `strict`, which stay when hushwire stops.
+/// Returns a warning if the firewall still has the rules of `strict`, which stay when hushwire
+/// stops.
 fn strict_warning(unit: &str) -> Option<String> {
     let path = config_of(unit);
     let interface = config::interface_name(&path).unwrap_or_else(|_| config::DEFAULT_NAME.into());

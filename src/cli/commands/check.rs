@@ -1,6 +1,7 @@
 //! `hushwire check`: prints every error of the configuration, or a summary for this machine.
 //!
-//! It changes nothing, and resolves no host name of a peer. Only `--json` queries other machines, through the tunnel.
+//! It changes nothing, and resolves no host name of a peer. Only `--json` queries other machines,
+//! through the tunnel.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -182,7 +183,8 @@ fn warn(warning: &str) {
     remark(wrap::words("warning: ".to_owned(), 2, warning).trim_end());
 }
 
-/// Returns the conflicts of a configuration with this machine, and with the Alertmanager that runs on it.
+/// Returns the conflicts of a configuration with this machine, and with the Alertmanager that runs
+/// on it.
 fn host_warnings(config: &Config, place: &Path, running: Option<&DaemonState>) -> Vec<String> {
     let conflicts = find_conflicts(config, running);
     let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
@@ -275,7 +277,8 @@ fn read_preshared(
     paths.iter().find_map(|path| config::read_key(path).ok())
 }
 
-/// Returns a warning if this machine allows gossip, but the rules that the others apply to it do not.
+/// Returns a warning if this machine allows gossip, but the rules that the others apply to it do
+/// not.
 fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
     let own = for_all.peers.get(config.interface.block?)?;
     let refused = config.gossip_refused_by(for_all.rules_for(own)?);

@@ -1,5 +1,5 @@
-//! `hushwire follow-container`: reports the process of a container to `hushwire up`. It drops all privileges first,
-//! because it parses responses from another daemon.
+//! `hushwire follow-container`: reports the process of a container to `hushwire up`. It drops all
+//! privileges first, because it parses responses from another daemon.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,7 +24,8 @@ pub(crate) struct ContainerArgs {
 pub(super) fn run(arguments: &ContainerArgs) -> Result<(), Failure> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Failure::failed)?;
     sandbox::only_read().map_err(Failure::failed)?;
-    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends on the name.
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends
+    // on the name.
     let _ = rustix::thread::set_name(c"hushwire");
 
     match Netns::parse(&arguments.netns, &arguments.socket).map_err(Failure::failed)? {

@@ -1,5 +1,5 @@
-//! `hushwire decode-in-sandbox`: decodes one response for another command. It first gives up everything but its standard
-//! input and output, because that response comes from the network.
+//! `hushwire decode-in-sandbox`: decodes one response for another command. It first gives up
+//! everything but its standard input and output, because that response comes from the network.
 
 use std::io::Write;
 
@@ -17,7 +17,8 @@ pub(crate) struct DecodeInSandboxArgs {
 }
 
 pub(super) fn run(arguments: &DecodeInSandboxArgs, out: &mut dyn Write) -> Result<(), Failure> {
-    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends on the name.
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`. Nothing else depends
+    // on the name.
     let _ = rustix::thread::set_name(c"hushwire");
     sandbox::only_standard_streams().map_err(Failure::failed)?;
 

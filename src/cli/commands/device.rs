@@ -1,6 +1,7 @@
 //! `hushwire NAME`: creates a bare device and serves it in the background.
 //!
-//! It supports the environment variables of wireguard-go, so that a script can start either of them.
+//! It supports the environment variables of wireguard-go, so that a script can start either of
+//! them.
 
 use std::os::fd::RawFd;
 

@@ -1,4 +1,5 @@
-//! `hushwire exec` runs Alertmanager through the launcher; `hushwire install-launcher` copies the binary for that.
+//! `hushwire exec` runs Alertmanager through the launcher; `hushwire install-launcher` copies the
+//! binary for that.
 
 use std::ffi::OsString;
 use std::io::Write;

@@ -1,7 +1,7 @@
 //! `hushwire init`: writes the private key of this machine and prints its `[[peer]]` block.
 //!
-//! The key file stays only if its block was printed. An existing key is the identity of this machine and is never
-//! changed: its block is printed again.
+//! The key file stays only if its block was printed. An existing key is the identity of this
+//! machine and is never changed: its block is printed again.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -97,7 +97,8 @@ impl InitArgs {
         }
     }
 
-    /// Refuses a machine without a name, and a value that is given twice, because `check` would refuse the printed block.
+    /// Refuses a machine without a name, and a value that is given twice, because `check` would
+    /// refuse the printed block.
     pub(crate) fn validate(&self) -> Result<(), clap::Error> {
         let refuse = |kind, problem: String| {
             let message = format!("{problem}\n\nFor more information, try '--help'.\n");

@@ -146,7 +146,8 @@ fn exit(outcome: &str, signal: Signal) -> ! {
     signals::die_of(signal)
 }
 
-/// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`, becomes the tag.
+/// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`,
+/// becomes the tag.
 fn log(outcome: &str) {
     // Syslog priority 12 means the facility `user` and the level `warning`.
     let line = format!("<12>{}", outcome.replace(char::is_control, " "));

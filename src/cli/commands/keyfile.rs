@@ -1,7 +1,7 @@
 //! Writes a key to a new file.
 //!
-//! The file has mode 0600 from the start, and is written completely or not at all. An existing file is never
-//! overwritten.
+//! The file has mode 0600 from the start, and is written completely or not at all. An existing file
+//! is never overwritten.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! `hushwire genkey`, `pubkey` and `genpsk`, with the input, output and exit codes of `wg`.
 //!
-//! One difference: `wg` ignores a write error, while hushwire reports it. Secret keys are wiped from
-//! memory. They are read and written without the buffers of std, which are not wiped.
+//! One difference: `wg` ignores a write error, while hushwire reports it. Secret keys are wiped
+//! from memory. They are read and written without the buffers of std, which are not wiped.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -139,7 +139,8 @@ fn warn_if_others_may_read() {
     }
 }
 
-/// Reads a private key in base64, and returns its public key. Only white space and NUL may follow, as for `wg`.
+/// Reads a private key in base64, and returns its public key. Only white space and NUL may follow,
+/// as for `wg`.
 fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
     let text = file::read_stream(input, file::MAX_LEN)
         .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;

@@ -1,4 +1,5 @@
-//! The subcommands, and the functions that they share. A command's file has its arguments, its help and its code.
+//! The subcommands, and the functions that they share. A command's file has its arguments, its help
+//! and its code.
 //!
 //! A command writes its result to `out` and its remarks to standard error, and returns a
 //! [`Failure`], which `cli/entry.rs` turns into the exit code. A command bypasses that only to exec
@@ -91,7 +92,8 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command to completion. `pod` is the Kubernetes pod of this process, if there is one.
+    /// Runs the command to completion. `pod` is the Kubernetes pod of this process, if there is
+    /// one.
     pub(crate) fn run(
         &self,
         environment: &Environment,
@@ -213,7 +215,8 @@ fn print_outcome(
     }
 }
 
-/// Returns the command that starts hushwire with a configuration file: its systemd service, if there is one.
+/// Returns the command that starts hushwire with a configuration file: its systemd service, if
+/// there is one.
 fn start_command(file: &Path) -> String {
     start_command_by(file, "start")
 }

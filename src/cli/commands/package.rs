@@ -65,7 +65,8 @@ pub(super) fn run(
     .map_err(Failure::failed)
 }
 
-/// Fails with the errors of a service's configuration, unless this version would start with it or with the last good one.
+/// Fails with the errors of a service's configuration, unless this version would start with it or
+/// with the last good one.
 fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
     let path = package::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into());
     let Err(failure) = check::check_file(&path, environment, &mut io::sink()) else {

@@ -1,7 +1,8 @@
-//! `hushwire reload`: tells the running hushwire to read its configuration again, and prints the outcome.
+//! `hushwire reload`: tells the running hushwire to read its configuration again, and prints the
+//! outcome.
 //!
-//! systemd copies the keys for a service when it starts, and not when it reloads. So a service with a new key is restarted,
-//! if the configuration is valid with that key.
+//! systemd copies the keys for a service when it starts, and not when it reloads. So a service with
+//! a new key is restarted, if the configuration is valid with that key.
 
 use std::io::Write;
 use std::path::Path;
@@ -139,7 +140,8 @@ fn print_problems(interface: &str, keys: &Keys) {
     }
 }
 
-/// Returns the status. Retries, because hushwire recreates a deleted control socket within half a second.
+/// Returns the status. Retries, because hushwire recreates a deleted control socket within half a
+/// second.
 fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
     for _ in 0..10 {
         match fetch_status(interface) {

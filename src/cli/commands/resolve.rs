@@ -1,5 +1,5 @@
-//! `hushwire resolve-endpoint`: resolves a host name. It first drops all privileges and its access to keys,
-//! because its input comes from the network.
+//! `hushwire resolve-endpoint`: resolves a host name. It first drops all privileges and its access
+//! to keys, because its input comes from the network.
 
 use std::io::Write;
 use std::path::PathBuf;

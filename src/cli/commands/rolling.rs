@@ -1,4 +1,5 @@
-//! The checks around the restart of a member in a live cluster, for `wait`, `attach` and `detach --restore`.
+//! The checks around the restart of a member in a live cluster, for `wait`, `attach` and
+//! `detach --restore`.
 //!
 //! They only observe. The cluster must not split, or each part would page.
 
@@ -29,7 +30,8 @@ const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a live cluster must have been missing, when `TUNNEL_TIMEOUT` expires, to count as gone.
 /// After a shorter time, its other members may only be restarting.
 const MIN_ABSENCE: Duration = Duration::from_secs(10);
-/// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at the latest.
+/// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at
+/// the latest.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the restarted member may run alone before it is rolled back. The rollback must finish
 /// within 10 s, when the member has settled and would notify on its own.
@@ -140,7 +142,8 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
     }
 }
 
-/// Returns the name of another machine whose member answers through the tunnel, with the label of this service.
+/// Returns the name of another machine whose member answers through the tunnel, with the label of
+/// this service.
 pub(super) fn answering_member(
     name: &str,
     for_all: &Config,
@@ -243,7 +246,8 @@ pub(super) fn has_other_members(service: &Service) -> bool {
     service.alertmanager().and_then(|it| it.in_its_netns(|| count(it))) > Some(1)
 }
 
-/// Waits until a member that is back on its old flags lists other members, and reaches them. Returns a warning otherwise.
+/// Waits until a member that is back on its old flags lists other members, and reaches them.
+/// Returns a warning otherwise.
 pub(super) fn rejoin_warning(name: &str) -> Option<String> {
     let rejoined = retry(JOIN_TIMEOUT, |_| {
         let process = Service::load(name).ok().and_then(|service| service.alertmanager());

@@ -409,7 +409,8 @@ fn render_traffic(peer: &PeerStatus, now: f64) -> String {
     text
 }
 
-/// Returns the row with the counts of dropped packets, largest first. Returns no row if none was dropped.
+/// Returns the row with the counts of dropped packets, largest first. Returns no row if none was
+/// dropped.
 fn render_drops(drops: &BTreeMap<String, u64>) -> String {
     // Leave out packets that were only marked for congestion, because they were delivered.
     let delivered = DropReason::CongestionMarked.label();

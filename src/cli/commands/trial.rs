@@ -1,7 +1,7 @@
 //! The checks of `hushwire run … --version`, which find out whether the tunnel would start.
 //!
-//! They may run beside the live member, with its key and its volumes. So they write no file, bind no
-//! port and send no packet.
+//! They may run beside the live member, with its key and its volumes. So they write no file, bind
+//! no port and send no packet.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -118,7 +118,8 @@ pub(super) fn run_docker_plugin(
 }
 
 fn run_parent(mode: Mode, options: Options, environment: &Environment) -> Result<(), Failure> {
-    // Adopt the descriptors passed by systemd first, before another file can get one of their numbers.
+    // Adopt the descriptors passed by systemd first, before another file can get one of their
+    // numbers.
     let service = Service::connect(&environment.service);
     process::run_as(mode, options, service).map_err(Failure::from)
 }

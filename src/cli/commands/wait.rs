@@ -331,7 +331,8 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
     missing
 }
 
-/// Returns a problem if the interface is on the host only because hushwire could not use this machine's `netns`.
+/// Returns a problem if the interface is on the host only because hushwire could not use this
+/// machine's `netns`.
 fn ignored_netns(status: &Status) -> Option<String> {
     let running = status.configuration.as_ref().filter(|running| !running.reload_successful)?;
     (status.interface.netns.is_none() && Netns::is_named_beside(&running.path)).then(|| {

@@ -1,6 +1,8 @@
-//! The connectivity matrix of `hushwire status`: which machines reach each other, and the causes of failures.
+//! The connectivity matrix of `hushwire status`: which machines reach each other, and the causes of
+//! failures.
 //!
-//! A fully connected cluster takes one line. Otherwise there is a row for each receiver, and a column for each sender.
+//! A fully connected cluster takes one line. Otherwise there is a row for each receiver, and a
+//! column for each sender.
 
 use crate::health::cluster::{Cluster, Machine};
 use crate::health::correlate::diagnoses;
@@ -9,7 +11,8 @@ use crate::text::wrap::{WIDTH, words};
 
 /// The minimum width at which names still tell machines apart.
 const MIN_NAME_WIDTH: usize = 10;
-/// The maximum number of causes shown. A longer list has a common root cause, which the first entries reveal.
+/// The maximum number of causes shown. A longer list has a common root cause, which the first
+/// entries reveal.
 const MAX_CAUSES: usize = 10;
 
 /// Returns the cluster as text. Returns nothing for a machine without peers.
@@ -51,7 +54,8 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let notes: Vec<_> = machines.iter().map(|machine| note(cluster, machine)).collect();
     let notes_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or_default();
     let longest = machines.iter().map(|it| it.label().chars().count()).max().unwrap_or_default();
-    // Two spaces, the number of the machine, a space, its name, two spaces, the cells, two spaces, and the note.
+    // Two spaces, the number of the machine, a space, its name, two spaces, the cells, two spaces,
+    // and the note.
     let cells = (digits + 1) * machines.len() - 1;
     let max_width = WIDTH.saturating_sub(2 + digits + 1 + 2 + cells + 2 + notes_width);
     if max_width < longest.min(MIN_NAME_WIDTH) {

@@ -1,4 +1,5 @@
-//! Maintenance of hushwire's networks through the `docker` command, for the package, its units and `doctor`.
+//! Maintenance of hushwire's networks through the `docker` command, for the package, its units and
+//! `doctor`.
 //!
 //! Running `docker` would start a stopped Docker by socket activation, so callers check
 //! [`is_running`] first.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  dockerd ── POST /NetworkDriver.Join ──> server ── Call ──> worker ── Request ──> Driver (pure)
-//!     ^                                                         │ Step: the parent creates the interface
+//!     ^                                                         │ Step: the parent creates
+//!     │                                                         │       the interface
 //!     └──────────────── response, or {"Err": why} ──────────────┘
 //! ```
 //!

@@ -1,7 +1,8 @@
 //! Docker's requests to its network driver and its IPAM driver, as types.
 //!
-//! They are JSON with the names of libnetwork (`drivers/remote/api` and `ipams/remote/api`). Every value that is used
-//! is checked here. Other fields are ignored, because newer versions of Docker have more.
+//! They are JSON with the names of libnetwork (`drivers/remote/api` and `ipams/remote/api`). Every
+//! value that is used is checked here. Other fields are ignored, because newer versions of Docker
+//! have more.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -20,7 +21,8 @@ pub enum Request {
     Activate,
     Capabilities,
     AddressSpaces,
-    /// Requests the address pool of a network. `subnet` and `has_range` are `--subnet` and `--ip-range`.
+    /// Requests the address pool of a network. `subnet` and `has_range` are `--subnet` and
+    /// `--ip-range`.
     Pool {
         subnet: Option<IpNet>,
         has_range: bool,
@@ -53,7 +55,8 @@ pub enum Request {
     },
     /// A request that needs only an acknowledgement.
     Notification,
-    /// A request whose body was lost. If the worker exits before it responds, Docker retries with an empty body.
+    /// A request whose body was lost. If the worker exits before it responds, Docker retries with
+    /// an empty body.
     Lost,
 }
 
@@ -68,7 +71,8 @@ pub struct NewEndpoint {
 }
 
 impl Request {
-    /// Parses a request from its last path segment and its body. Returns `None` if the request is unknown.
+    /// Parses a request from its last path segment and its body. Returns `None` if the request is
+    /// unknown.
     ///
     /// # Errors
     /// The reason why the body is invalid.

@@ -1,7 +1,7 @@
 //! The socket on which Docker finds its driver: HTTP/1.1, one request per connection.
 //!
-//! Each request becomes a [`Call`] to the worker. Only the owner of the socket can connect (mode 0600), because Docker runs
-//! as root.
+//! Each request becomes a [`Call`] to the worker. Only the owner of the socket can connect (mode
+//! 0600), because Docker runs as root.
 
 use std::convert::Infallible;
 use std::io;
@@ -47,7 +47,8 @@ pub fn listen() -> Result<(SocketFile, StdListener), BindError> {
     uapi::listen(Path::new(SOCKET), 0o711)
 }
 
-/// Takes the socket that the service manager holds open, so that Docker waits while hushwire is not running.
+/// Takes the socket that the service manager holds open, so that Docker waits while hushwire is not
+/// running.
 ///
 /// # Errors
 /// The descriptor is not such a socket, or its file is gone.
@@ -68,7 +69,8 @@ impl Server {
         UnixListener::from_std(socket).map(Self)
     }
 
-    /// Serves Docker until the sender of `is_ending` is dropped, then finishes the pending requests.
+    /// Serves Docker until the sender of `is_ending` is dropped, then finishes the pending
+    /// requests.
     pub async fn serve(self, calls: mpsc::Sender<Call>, is_ending: oneshot::Receiver<()>) {
         let is_ending = async { drop(is_ending.await) };
         let serve_client = |stream| serve_connection(stream, calls.clone());

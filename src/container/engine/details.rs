@@ -1,4 +1,5 @@
-//! How a container was created, as Docker reports it. `attach` and `doctor` read that, and never change it.
+//! How a container was created, as Docker reports it. `attach` and `doctor` read that, and never
+//! change it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,12 +1,15 @@
-//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker reports it, as does podman through the same
-//! API.
+//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker reports it, as does
+//! podman through the same API.
 //!
 //! ```text
-//!   Docker <── GET /containers/NAME/json ── follow-container ── PID, descriptor ──> parent ── /proc/PID/ns/net
+//!   Docker <── GET /containers/NAME/json ── follow-container ── PID, descriptor ──> parent
+//!                                                                                   │
+//!                                                                           /proc/PID/ns/net
 //! ```
 //!
-//! Access to Docker's socket is equivalent to root. So a separate process queries it, without a key or a capability, and the
-//! worker cannot reach that socket. Docker may respond late or never, and only this process waits for it.
+//! Access to Docker's socket is equivalent to root. So a separate process queries it, without a key
+//! or a capability, and the worker cannot reach that socket. Docker may respond late or never, and
+//! only this process waits for it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -64,8 +67,8 @@ pub enum Absent {
 }
 
 impl Absent {
-    /// Returns true if this reason for a missing container should be reported to the parent. `last` is the reason from the
-    /// previous poll, and `told` is the reason that was last reported.
+    /// Returns true if this reason for a missing container should be reported to the parent. `last`
+    /// is the reason from the previous poll, and `told` is the reason that was last reported.
     ///
     /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
     /// a number that changes each time, so errors that differ only in numbers count as one reason.
@@ -112,7 +115,8 @@ pub(crate) fn find_process(number: i32) -> Result<PidFd, String> {
     })
 }
 
-/// Returns the network namespace that `netns` names now, if this process may open it. Waits some seconds for Docker.
+/// Returns the network namespace that `netns` names now, if this process may open it. Waits some
+/// seconds for Docker.
 pub fn namespace(netns: &Netns) -> Option<Namespace> {
     let process = match netns {
         Netns::At(path) => return Namespace::open(path).ok(),
@@ -150,7 +154,8 @@ pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
     }
 }
 
-/// Returns true if a connection to this socket would make systemd start a Docker that is stopped or stopping.
+/// Returns true if a connection to this socket would make systemd start a Docker that is stopped or
+/// stopping.
 ///
 /// This is always false for podman, whose socket is meant to start it on demand.
 fn is_stopped_docker(socket: &Path) -> bool {
@@ -166,8 +171,8 @@ fn is_stopped_docker(socket: &Path) -> bool {
     matches!(states[..], ["active", "inactive" | "deactivating" | "failed"])
 }
 
-/// Reports each change of a container to the parent, until either process exits. A message is the PID of the first process
-/// with its descriptor, or the reason why there is none.
+/// Reports each change of a container to the parent, until either process exits. A message is the
+/// PID of the first process with its descriptor, or the reason why there is none.
 ///
 /// # Errors
 /// The parent has exited.
@@ -267,7 +272,8 @@ impl Listed {
 }
 
 impl<'a> Docker<'a> {
-    /// Returns a client whose requests must all end within this time. Fails if a request would start Docker.
+    /// Returns a client whose requests must all end within this time. Fails if a request would
+    /// start Docker.
     pub(crate) fn new(socket: &'a Path, limit: Duration) -> Result<Self, Absent> {
         if is_stopped_docker(socket) {
             let reason = "Docker is stopped; run `systemctl start docker`";
@@ -301,7 +307,8 @@ impl<'a> Docker<'a> {
         }
     }
 
-    /// Returns the id of the one container with the labels of a selector. Stopped ones do not count.
+    /// Returns the id of the one container with the labels of a selector. Stopped ones do not
+    /// count.
     fn only_match(&self, which: &Selector) -> Result<String, Absent> {
         let mut found = self.list(&labels(which), false)?;
         // Prefer a running container to a paused or restarting one.

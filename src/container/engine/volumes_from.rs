@@ -1,7 +1,8 @@
 //! Finds broken `--volumes-from` references. They arise when a new container inherits the volumes
 //! of an old container, and then replaces it.
 //!
-//! The Docker guides of 0.6 and 0.7 replaced containers in that way. Nothing here changes a container or a file of Docker.
+//! The Docker guides of 0.6 and 0.7 replaced containers in that way. Nothing here changes a
+//! container or a file of Docker.
 
 use std::fs;
 use std::path::Path;

@@ -57,7 +57,8 @@ struct Families {
 }
 
 impl Families {
-    /// Adds a family of series, each with its labels and value. The name's suffix determines the type.
+    /// Adds a family of series, each with its labels and value. The name's suffix determines the
+    /// type.
     fn add<T: Debug, const N: usize>(
         &mut self,
         name: &str,

@@ -4,8 +4,8 @@
 //! - `/-/healthy`: 200 while hushwire runs
 //! - `/-/ready`: 200, or 503 with the reason why the overlay is not attached
 //!
-//! It must expose no secret, because it has no authentication. It must not delay packets either, so the number of clients,
-//! their time and the request size are limited.
+//! It must expose no secret, because it has no authentication. It must not delay packets either, so
+//! the number of clients, their time and the request size are limited.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -43,7 +43,8 @@ pub use crate::compat::control::serve_metrics as serve;
 
 /// Timeout of a connection, which carries one request. Prometheus waits 10 s by default.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Maximum request size, in bytes: the smallest limit that hyper allows. Prometheus sends less than 1 KiB.
+/// Maximum request size, in bytes: the smallest limit that hyper allows. Prometheus sends less than
+/// 1 KiB.
 const REQUEST_LIMIT: usize = 8 << 10;
 /// The page for a browser.
 const PAGE: &str = "<!DOCTYPE html>

@@ -92,7 +92,8 @@ impl PeerChange {
 }
 
 impl Change {
-    /// Applies the change to a device. The caller must apply port and mark, which belong to the UDP sockets.
+    /// Applies the change to a device. The caller must apply port and mark, which belong to the UDP
+    /// sockets.
     pub fn apply(self, device: &mut Device, now: Instant) {
         match self {
             Change::PrivateKey(key) => device.set_private_key(now, key),

@@ -1,6 +1,7 @@
 //! The client of the control socket, for `hushwire status`, `wait` and `reload`.
 //!
-//! It blocks until the reply is complete or a deadline expires. Its errors tell the operator what to do.
+//! It blocks until the reply is complete or a deadline expires. Its errors tell the operator what
+//! to do.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -88,8 +89,8 @@ pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status
     call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE))
 }
 
-/// Returns what all machines see of each other. The hushwire that has this interface queries them through the tunnel, which
-/// takes up to half a second.
+/// Returns what all machines see of each other. The hushwire that has this interface queries them
+/// through the tunnel, which takes up to half a second.
 ///
 /// # Errors
 /// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
@@ -150,7 +151,8 @@ pub fn fetch_outages(
     call_with(directory, interface, "outages", &times, STATUS_DEADLINE)
 }
 
-/// Returns the cluster label that the hushwire of this interface has seen in the gossip of its Alertmanager.
+/// Returns the cluster label that the hushwire of this interface has seen in the gossip of its
+/// Alertmanager.
 pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     let mut stream =
         UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
@@ -165,7 +167,8 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
 
-/// Returns the first and the second preshared keys that the hushwire of this interface has, by peer.
+/// Returns the first and the second preshared keys that the hushwire of this interface has, by
+/// peer.
 pub(crate) fn fetch_preshared_keys(
     interface: &str,
 ) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {

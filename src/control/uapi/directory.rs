@@ -1,8 +1,9 @@
 //! Chooses the directory of a control socket.
 //!
-//! `wg` looks in /run/wireguard, which all WireGuard implementations share, so the systemd service must not own it. The
-//! service listens in its own directory, and root links the socket into the shared one. The link is a hard link: once
-//! the service has stopped, every implementation treats it as a stale socket and replaces it.
+//! `wg` looks in /run/wireguard, which all WireGuard implementations share, so the systemd service
+//! must not own it. The service listens in its own directory, and root links the socket into the
+//! shared one. The link is a hard link: once the service has stopped, every implementation treats
+//! it as a stale socket and replaces it.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -28,7 +29,8 @@ pub(super) fn listen_path(interface: &str) -> PathBuf {
     socket_path(Path::new(if is_service { SERVICE_DIRECTORY } else { SOCKET_DIRECTORY }), interface)
 }
 
-/// Returns the path to which a client connects. The service stays reachable if its link in `shared` is missing.
+/// Returns the path to which a client connects. The service stays reachable if its link in `shared`
+/// is missing.
 pub(super) fn connect_path(shared: &Path, interface: &str) -> PathBuf {
     let of_service = socket_path(Path::new(SERVICE_DIRECTORY), interface);
     if is_served(&of_service) { of_service } else { socket_path(shared, interface) }

@@ -87,7 +87,8 @@ pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListe
     if lock.metadata().map_err(system)?.mode() & 0o022 != 0 {
         return Err(BindError::OpenDirectory(directory.to_owned()));
     }
-    // Without the lock, two processes that start at the same time could replace each other's socket.
+    // Without the lock, two processes that start at the same time could replace each other's
+    // socket.
     flock(&lock, FlockOperation::LockExclusive).map_err(|error| system(error.into()))?;
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -102,7 +103,8 @@ pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListe
     Ok((SocketFile::of(path.to_owned()).map_err(system)?, listener))
 }
 
-/// Returns true if a process listens on the control socket of an interface. Does not wait for that process.
+/// Returns true if a process listens on the control socket of an interface. Does not wait for that
+/// process.
 pub fn is_served_for(interface: &str) -> bool {
     is_served(&connect_path(Path::new(SOCKET_DIRECTORY), interface))
 }
@@ -169,7 +171,8 @@ impl SocketFile {
         &self.path
     }
 
-    /// Returns true if the file was removed or replaced. A file in an inaccessible directory counts as present.
+    /// Returns true if the file was removed or replaced. A file in an inaccessible directory counts
+    /// as present.
     pub fn is_gone(&self) -> bool {
         match identity(&self.path) {
             Ok(found) => found != self.identity,

@@ -1,18 +1,22 @@
 //! The control socket `/var/run/wireguard/NAME.sock`, which `wg` and the commands of hushwire use.
 //!
-//! Its protocol is the cross-platform interface of userspace WireGuard (<https://www.wireguard.com/xplatform/>). Each
-//! request is parsed completely before any of it is applied, and each reply ends with an errno.
+//! Its protocol is the cross-platform interface of userspace WireGuard
+//! (<https://www.wireguard.com/xplatform/>). Each request is parsed completely before any of it is
+//! applied, and each reply ends with an errno.
 //!
 //! hushwire adds four requests to `get=1` and `set=1`:
 //!
-//! - `status=1` returns a [`DaemonState`](crate::health::state::DaemonState) as one line of JSON. The keys of `get=1` are
-//!   fixed: names of peers, counts of dropped packets and the state of the interface have no place there.
-//! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as well: what the other machines see. They are
-//!   queried through the tunnel.
-//! - `outages=FROM-TO` returns the [outages](crate::health::outages::record) between two Unix times that were recorded, as JSON.
+//! - `status=1` returns a [`DaemonState`](crate::health::state::DaemonState) as one line of JSON.
+//!   The keys of `get=1` are fixed: names of peers, counts of dropped packets and the state of the
+//!   interface have no place there.
+//! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as well: what the
+//!   other machines see. They are queried through the tunnel.
+//! - `outages=FROM-TO` returns the [outages](crate::health::outages::record) between two Unix times
+//!   that were recorded, as JSON.
 //! - `reload=1` makes hushwire reload its configuration.
 //!
-//! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`, which `wg` ignores.
+//! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`,
+//! which `wg` ignores.
 //!
 //! The socket only forwards each [`TypedCall`]. The worker, or the bare device, replies to it.
 #![cfg_attr(

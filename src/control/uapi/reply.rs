@@ -98,7 +98,8 @@ fn json_line(key: &str, value: &impl Serialize, code: i32) -> (Zeroizing<String>
     }
 }
 
-/// Returns the reply to `get=1`, without its errno line. `to_system_time` converts the time of a handshake.
+/// Returns the reply to `get=1`, without its errno line. `to_system_time` converts the time of a
+/// handshake.
 pub fn render_get(
     snapshot: &Snapshot,
     listen_port: u16,
@@ -111,7 +112,8 @@ pub fn render_get(
     text
 }
 
-/// The first line of a reply to `get=1` may begin with this, followed by the cluster label in hexadecimal.
+/// The first line of a reply to `get=1` may begin with this, followed by the cluster label in
+/// hexadecimal.
 pub(super) const LABEL: &str = "gossip_label=";
 
 /// Adds the cluster label to a reply to `get=1`, unless it is empty.
@@ -173,7 +175,8 @@ fn write_peer(
     to_system_time: &dyn Fn(Instant) -> SystemTime,
 ) -> std::fmt::Result {
     writeln!(text, "public_key={}", peer.public_key.to_hex())?;
-    // Like wireguard-go, print this line for a peer without a preshared key, too. `wg` reads zeros as none.
+    // Like wireguard-go, print this line for a peer without a preshared key, too. `wg` reads zeros
+    // as none.
     let none = PresharedKey::from_bytes([0; KEY_LEN]);
     writeln!(text, "preshared_key={}", *peer.preshared_key.as_ref().unwrap_or(&none).to_hex())?;
     writeln!(text, "protocol_version=1")?;

@@ -110,7 +110,8 @@ pub(crate) async fn ask_typed(
     answer.await.unwrap_or(Reply::Refused(Errno::Io).into())
 }
 
-/// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can contain keys.
+/// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can
+/// contain keys.
 struct Incoming {
     parser: Parser,
     buffer: Zeroizing<Vec<u8>>,
@@ -136,7 +137,8 @@ impl Incoming {
         }
     }
 
-    /// Reads the next request. Returns `None` if the client has closed the connection after a complete one.
+    /// Reads the next request. Returns `None` if the client has closed the connection after a
+    /// complete one.
     async fn request(&mut self, stream: &mut UnixStream) -> Option<Result<Request, Errno>> {
         loop {
             if let Some(request) = self.parse_lines() {
@@ -163,7 +165,8 @@ impl Incoming {
         }
     }
 
-    /// Parses complete lines up to the end of a request, and moves the other bytes to the front of the buffer.
+    /// Parses complete lines up to the end of a request, and moves the other bytes to the front of
+    /// the buffer.
     fn parse_lines(&mut self) -> Option<Result<Request, Errno>> {
         let mut rest = self.buffer.get(..self.filled).unwrap_or_default();
         let mut request = None;

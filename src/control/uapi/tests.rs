@@ -25,7 +25,8 @@ use crate::health::cluster::GossipPort;
 use crate::health::status::{InterfaceStatus, Refused, Status};
 use crate::tunnel::{KEY_LEN, PresharedKey, PublicKey, Snapshot};
 
-/// The path of a directory that does not exist yet, inside one that is removed at the end of the test.
+/// The path of a directory that does not exist yet, inside one that is removed at the end of the
+/// test.
 struct Scratch(PathBuf, #[expect(dead_code, reason = "is removed when dropped")] TempDir);
 
 impl Scratch {
@@ -236,7 +237,8 @@ fn file_of_another_type_is_not_changed() {
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
 }
 
-/// `wg` removes a socket that seems stale to it. Then another process can create one with the same name.
+/// `wg` removes a socket that seems stale to it. Then another process can create one with the same
+/// name.
 #[test]
 fn socket_of_another_process_is_not_removed() {
     let scratch = Scratch::new();

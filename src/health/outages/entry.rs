@@ -63,7 +63,8 @@ impl Entry {
         Some(Self { number, summary: Outage { to, times, ..first.clone() }, details })
     }
 
-    /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no exact times.
+    /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no
+    /// exact times.
     pub(super) fn with(&self, outage: &Outage) -> Option<Self> {
         let mut outages = self.outages();
         let is_exact_and_earlier =

@@ -1,4 +1,5 @@
-//! The outage log of this machine: when gossip with a peer failed and why, and when hushwire did not run.
+//! The outage log of this machine: when gossip with a peer failed and why, and when hushwire did
+//! not run.
 //!
 //! The log records only what was observed, with exact times. A change of reason starts a new
 //! outage, and nothing is recorded about the peers for a time in which hushwire did not run. A
@@ -106,7 +107,8 @@ fn lock(entries: &Mutex<Option<Entries>>) -> MutexGuard<'_, Option<Entries>> {
     entries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes the changed slots, without holding the lock. Those that fail, as on a full disk, are retried with the next heartbeat.
+/// Writes the changed slots, without holding the lock. Those that fail, as on a full disk, are
+/// retried with the next heartbeat.
 fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
     let changes = lock(entries).as_mut().map(Entries::take_changes).unwrap_or_default();
     for (slot, text) in changes {
@@ -267,7 +269,8 @@ impl Entries {
         }
     }
 
-    /// Records a pause of the machine since the last sample, or corrects the log after the clock was set back.
+    /// Records a pause of the machine since the last sample, or corrects the log after the clock
+    /// was set back.
     fn follow_clock(&mut self, now: u64, uptime: u64) {
         let last = std::mem::replace(&mut self.last_sample, SampleTime { now, uptime });
         if now > last.now + PAUSE_THRESHOLD {

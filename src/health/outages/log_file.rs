@@ -1,7 +1,7 @@
 //! The file of the outage log, which survives a restart and a reboot.
 //!
-//! Each line has a fixed slot and a checksum, so a crash or a power cut can damage only the lines that it hits. The
-//! number of slots limits the size of the file.
+//! Each line has a fixed slot and a checksum, so a crash or a power cut can damage only the lines
+//! that it hits. The number of slots limits the size of the file.
 
 use std::fs::File;
 use std::io;

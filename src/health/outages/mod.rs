@@ -1,4 +1,5 @@
-//! The outages behind `hushwire doctor --at`: each machine's log, its file, and the report that joins all logs.
+//! The outages behind `hushwire doctor --at`: each machine's log, its file, and the report that
+//! joins all logs.
 
 mod entry;
 pub(crate) mod log;

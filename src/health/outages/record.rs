@@ -1,6 +1,7 @@
 //! Earlier outages, as each machine has recorded them, for `hushwire doctor --at`.
 //!
-//! All times are Unix times in seconds. On the wire they are seconds before the present, because clocks differ.
+//! All times are Unix times in seconds. On the wire they are seconds before the present, because
+//! clocks differ.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -33,7 +34,8 @@ pub struct Outage {
     /// The number of outages between `from` and `to`. It exceeds 1 only for a series that version
     /// 0.3 has recorded without the individual times.
     pub times: u32,
-    /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or one of the constants above.
+    /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or one of the
+    /// constants above.
     pub reason: String,
 }
 
@@ -88,7 +90,8 @@ struct WireRecord {
     more: usize,
 }
 
-/// An [`Outage`] on the wire: the prefix of the peer's key, the start, the end, the number of outages and the reason.
+/// An [`Outage`] on the wire: the prefix of the peer's key, the start, the end, the number of
+/// outages and the reason.
 #[derive(Serialize, Deserialize)]
 struct WireOutage(String, u64, Option<u64>, u32, String);
 
@@ -153,7 +156,8 @@ pub fn write_record(
     }
 }
 
-/// Parses the record of a peer, and the requested time range. Outages with peers that are not in `machines` are omitted.
+/// Parses the record of a peer, and the requested time range. Outages with peers that are not in
+/// `machines` are omitted.
 pub fn read_record(text: &[u8], machines: &[PublicKey], now: u64) -> Option<((u64, u64), Record)> {
     let wire: WireRecord = serde_json::from_slice(text).ok()?;
     let outages = wire.outages.into_iter().filter_map(|outage| outage.into_outage(machines, now));

@@ -1,7 +1,8 @@
 //! Joins the outage logs of all machines into one report about a time window.
 //!
-//! Where logs disagree about a time, the cause of the higher rank is reported. No cause is extended to a time for which
-//! nobody recorded it, and a time that no log covers is never reported as healthy.
+//! Where logs disagree about a time, the cause of the higher rank is reported. No cause is extended
+//! to a time for which nobody recorded it, and a time that no log covers is never reported as
+//! healthy.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ use crate::tunnel::PublicKey;
 
 /// How far the start or the end of one outage can differ between two logs.
 const MAX_SKEW: u64 = 10;
-/// How long hushwire can have run after the last heartbeat on its disk. Version 0.3 writes one a minute.
+/// How long hushwire can have run after the last heartbeat on its disk. Version 0.3 writes one a
+/// minute.
 const MAX_HEARTBEAT_AGE: u64 = 120;
 /// The end of an outage that is ongoing.
 const ONGOING: u64 = u64::MAX;
@@ -35,7 +37,8 @@ pub(crate) struct Window {
     pub(crate) is_current: bool,
 }
 
-/// The outages in a [`Window`]. `doctor --at --json` prints it, so the names of the fields are an interface.
+/// The outages in a [`Window`]. `doctor --at --json` prints it, so the names of the fields are an
+/// interface.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct OutageReport {
     /// The start of the window, or the later time from which the logs cover all tunnels.
@@ -73,7 +76,8 @@ pub(crate) struct ReportedOutage {
 }
 
 impl OutageReport {
-    /// Fetches the logs of all machines, and joins them. `fetch` returns their outages between two times.
+    /// Fetches the logs of all machines, and joins them. `fetch` returns their outages between two
+    /// times.
     pub(crate) fn collect<E>(
         window: Window,
         fetch: impl Fn(u64, u64) -> Result<Vec<MachineRecord>, E>,
@@ -237,7 +241,8 @@ impl Logs<'_> {
         coalesce(claims)
     }
 
-    /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if nothing is left.
+    /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if
+    /// nothing is left.
     ///
     /// A gap can overstate the downtime. After a crash it starts at the last heartbeat on disk, and
     /// setting the clock ahead leaves a gap without any downtime.
@@ -493,7 +498,8 @@ mod tests {
         PublicKey::from_bytes([number; KEY_LEN])
     }
 
-    /// Returns the log of a machine: peer (0 for itself), start, end (0 if ongoing) and reason of each outage.
+    /// Returns the log of a machine: peer (0 for itself), start, end (0 if ongoing) and reason of
+    /// each outage.
     fn log(number: u8, outages: &[(u8, u64, u64, &str)]) -> MachineRecord {
         let outage = |&(peer, from, to, reason): &(u8, u64, u64, &str)| Outage {
             peer: (peer > 0).then(|| key(peer)),

@@ -1,6 +1,7 @@
 //! The messages of Alertmanager's gossip protocol, hashicorp/memberlist.
 //!
-//! Their content comes from peers. Nothing here may panic, or allocate by a length that a peer chooses.
+//! Their content comes from peers. Nothing here may panic, or allocate by a length that a peer
+//! chooses.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)

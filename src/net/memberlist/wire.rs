@@ -1,13 +1,16 @@
-//! Streaming decoders for the encodings of memberlist and Alertmanager: LZW, MessagePack and Protocol Buffers.
+//! Streaming decoders for the encodings of memberlist and Alertmanager: LZW, MessagePack and
+//! Protocol Buffers.
 //!
-//! The bytes come from a peer. Nothing here may panic, or allocate by a length that the peer chooses.
+//! The bytes come from a peer. Nothing here may panic, or allocate by a length that the peer
+//! chooses.
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
 use weezl::decode::Decoder;
 use weezl::{BitOrder, LzwStatus};
 
-/// MessagePack strings are truncated to this length. They hold field names, member names and addresses.
+/// MessagePack strings are truncated to this length. They hold field names, member names and
+/// addresses.
 const MAX_STRING_LEN: u64 = 255;
 
 pub(crate) fn malformed() -> io::Error {
@@ -56,7 +59,8 @@ pub(crate) enum Value {
     },
 }
 
-/// Reads values from a stream. Fails with `UnexpectedEof` if it ends early, and with `InvalidData` on bad syntax.
+/// Reads values from a stream. Fails with `UnexpectedEof` if it ends early, and with `InvalidData`
+/// on bad syntax.
 pub(crate) struct Reader<R> {
     stream: R,
     position: u64,
@@ -139,7 +143,8 @@ impl<R: BufRead> Reader<R> {
         Ok(())
     }
 
-    /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips what it leaves unread.
+    /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips what it
+    /// leaves unread.
     pub(crate) fn message(
         &mut self,
         end: u64,
@@ -161,7 +166,8 @@ impl<R: BufRead> Reader<R> {
         self.skip_to(end)
     }
 
-    /// Reads a protobuf length prefix, and returns where its bytes end. They must fit before `limit`.
+    /// Reads a protobuf length prefix, and returns where its bytes end. They must fit before
+    /// `limit`.
     pub(crate) fn delimited(&mut self, limit: u64) -> io::Result<u64> {
         let length = self.varint()?;
         Some(self.end_of(length)?).filter(|end| *end <= limit).ok_or_else(malformed)

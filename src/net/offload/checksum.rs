@@ -1,9 +1,10 @@
 //! The Internet checksum (RFC 1071), fast enough for every byte of a large packet.
 //!
-//! Sums are not complemented, and can be added before they are folded. The sum does not depend on the byte order (RFC 1071
-//! section 2), so words are loaded in native byte order.
+//! Sums are not complemented, and can be added before they are folded. The sum does not depend on
+//! the byte order (RFC 1071 section 2), so words are loaded in native byte order.
 
-/// Returns the sum of the bytes as 16-bit words in network order. An odd last byte is followed by a zero.
+/// Returns the sum of the bytes as 16-bit words in network order. An odd last byte is followed by a
+/// zero.
 pub(super) fn sum(bytes: &[u8]) -> u64 {
     // Unrolled by hand, with two independent sums: the crate is optimised for size.
     let word = |bytes: &[u8; 8]| u128::from(u64::from_ne_bytes(*bytes));

@@ -1,7 +1,8 @@
 //! Joins (coalesces) consecutive packets of one flow, so that one write to the TUN is enough.
 //!
-//! This is like GRO in the kernel (net/ipv4/tcp_offload.c, net/ipv4/udp_offload.c). The segments of a large
-//! packet arrive one after the other, so each packet is compared only with the previous one.
+//! This is like GRO in the kernel (net/ipv4/tcp_offload.c, net/ipv4/udp_offload.c). The segments of
+//! a large packet arrive one after the other, so each packet is compared only with the previous
+//! one.
 
 use std::ops::Range;
 
@@ -204,7 +205,8 @@ impl Group {
             ip.get_mut(4..6)?.copy_from_slice(&length.to_be_bytes());
             ip.get(8..)?
         };
-        // The kernel computes the checksum of each segment, starting from the sum of the pseudo-header.
+        // The kernel computes the checksum of each segment, starting from the sum of the
+        // pseudo-header.
         let pseudo = fold(sum(addresses) + u64::from(protocol) + u64::from(length)).to_be_bytes();
         let (gso_type, csum_offset) = match (protocol, self.headers.source.is_ipv4()) {
             (UDP, _) => (GSO_UDP_L4, 6),

@@ -1,8 +1,8 @@
 //! Segments and coalesces large packets of the TUN.
 //!
-//! A TUN with `IFF_VNET_HDR` has a virtio header before each packet. [`Segments`] splits a packet that is larger than the
-//! MTU and completes checksums. [`Joiner`] joins packets of one flow. Bytes from a peer or the kernel cannot cause a panic
-//! here.
+//! A TUN with `IFF_VNET_HDR` has a virtio header before each packet. [`Segments`] splits a packet
+//! that is larger than the MTU and completes checksums. [`Joiner`] joins packets of one flow. Bytes
+//! from a peer or the kernel cannot cause a panic here.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)

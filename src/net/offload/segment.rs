@@ -1,6 +1,7 @@
 //! Segments a large packet from the TUN into packets for the network.
 //!
-//! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and udp_offload.c.
+//! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and
+//! udp_offload.c.
 
 use super::checksum::{fold, sum};
 use crate::net::ip::{Headers, TCP, UDP};
@@ -80,8 +81,8 @@ impl<'a> Segments<'a> {
         fits.then_some(large).ok_or(Unusable)
     }
 
-    /// Writes the next segment to `out`, and returns its length. Returns `None` after the last one, or if `out`
-    /// is too short.
+    /// Writes the next segment to `out`, and returns its length. Returns `None` after the last one,
+    /// or if `out` is too short.
     pub fn next(&mut self, out: &mut [u8]) -> Option<usize> {
         let begin = self.done.take()?;
         let rest = self.packet.get(self.payload + begin..)?;

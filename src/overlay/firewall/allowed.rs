@@ -1,10 +1,12 @@
 //! The firewall rules for packets through the interface: what `[filter]` allows, and replies to it.
 //!
-//! `allowed_ips` can also contain a subnet behind a machine. Its hosts may reply but never initiate, so that none of
-//! them can join the cluster. Gossip passes only between overlay addresses.
+//! `allowed_ips` can also contain a subnet behind a machine. Its hosts may reply but never
+//! initiate, so that none of them can join the cluster. Gossip passes only between overlay
+//! addresses.
 //!
 //! ```text
-//! chain ask     { oifgroup 9094 update @asked4 { ip daddr . udp dport . udp sport } accept; accept }
+//! chain ask     { oifgroup 9094 update @asked4 { ip daddr . udp dport . udp sport } accept
+//!                 accept }
 //! chain answer  { oifgroup 9094 accept; ip saddr . udp sport . udp dport @asked4 accept }
 //! chain answers { tcp sport 9094 … accept; icmp … accept; udp sport 9094 jump answer; drop }
 //! chain host    { ip saddr { every overlay address } return; goto answers }
@@ -13,7 +15,8 @@
 //!                 tcp dport 9094 accept; tcp sport 9094 … accept
 //!                 udp sport 9094 udp dport 9094 accept; udp dport 9094 jump ask
 //!                 icmp … accept; udp sport 9094 jump answer }
-//! chain gossip0 { the same for peers with rules of their own; `gossip` has a goto for their addresses }
+//! chain gossip0 { the same for peers with rules of their own; `gossip` has a goto for
+//!                 their addresses }
 //! ```
 
 use std::ops::RangeInclusive;
@@ -64,7 +67,8 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
         add_subnet_chains(table, overlay);
     }
 
-    // `gossip`: accepts all that `[filter]` allows through the tunnel, not only gossip. The caller drops the rest.
+    // `gossip`: accepts all that `[filter]` allows through the tunnel, not only gossip. The caller
+    // drops the rest.
     let check_subnets = |table: &mut Table| {
         table.rules_for(SADDR, overlay.networks.iter().copied(), jump("host"));
         table.rules_to(overlay.networks.iter().copied(), jump("to_host"));
@@ -86,7 +90,8 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     table.rules_for(SADDR, members.clone(), RETURN);
     table.rule(&[], goto("answers"));
 
-    // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a subnet.
+    // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a
+    // subnet.
     table.chain("to_host", None);
     table.rules_to(members, RETURN);
     table.rule(&[], jump("clear"));
@@ -122,8 +127,8 @@ fn add_chain(
 
 /// Adds the chains for UDP packets to and from an allowed port.
 ///
-/// A reply passes only if its request left through the interface: matching the source port alone would let a peer reach
-/// any port.
+/// A reply passes only if its request left through the interface: matching the source port alone
+/// would let a peer reach any port.
 fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let leaves = is(OIFGROUP, group);
 

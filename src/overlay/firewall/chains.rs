@@ -1,7 +1,9 @@
-//! Builds the firewall table of an overlay, without asking the kernel. A chain must be added before a rule jumps to it.
+//! Builds the firewall table of an overlay, without asking the kernel. A chain must be added before
+//! a rule jumps to it.
 //!
 //! ```text
-//! table inet hushwire_hush0 {          # 9094 stands for the interface's group, and for each port of gossip
+//! # 9094 stands for the interface's group, and for each port of gossip.
+//! table inet hushwire_hush0 {
 //!   chain beside  { ip daddr { every overlay address and `closed` } return; accept }
 //!   chain clear   { tcp dport 9094 drop; udp dport 9094 drop }
 //!   chain enter   { jump beside; jump clear; fib daddr . iif type local accept;
@@ -21,9 +23,11 @@
 //!                                      iifgroup != 9094 accept
 //!                                      ip daddr { ours } jump gossip
 //!                                      counter name refused_in drop }
-//!   chain inward  { ip daddr { networks behind this machine } jump gossip; ip daddr { the same } drop
+//!   chain inward  { ip daddr { networks behind this machine } jump gossip
+//!                   ip daddr { the same } drop
 //!                   tcp dport 9094 reject with tcp reset; drop }
-//!   chain outward { ip saddr { ours } drop; ip saddr { networks behind this machine } jump gossip; drop }
+//!   chain outward { ip saddr { ours } drop
+//!                   ip saddr { networks behind this machine } jump gossip; drop }
 //!   chain forward { hook forward;      iifgroup 9094 jump inward; oifgroup 9094 jump outward }
 //!   chain leave   { hook postrouting;  oifgroup != 9094 oif != "lo" jump exit
 //!                                      oifgroup != 9094 accept
@@ -48,7 +52,8 @@ use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, own_addresses, probe, 
 use crate::net::ip::is_single;
 use crate::overlay::{Overlay, group};
 
-/// Optional kernel features: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or `CONFIG_NFT_CT`.
+/// Optional kernel features: `CONFIG_NFT_FIB_INET`, `CONFIG_NFT_REJECT_INET`, and dynamic sets or
+/// `CONFIG_NFT_CT`.
 #[derive(Clone, Copy)]
 pub(super) struct Features {
     has_fib: bool,
@@ -198,7 +203,8 @@ impl Builder<'_> {
             table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
         }
 
-        // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in the tunnel.
+        // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in
+        // the tunnel.
         table.chain("exit", None);
         table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
         table.rule(&[], jump("beside"));
@@ -221,7 +227,8 @@ impl Builder<'_> {
         table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
         table.rule(&[is_not(IIFGROUP, group)], ACCEPT);
-        // Peers may reach the overlay addresses and the subnets behind the machine, but none of its other addresses.
+        // Peers may reach the overlay addresses and the subnets behind the machine, but none of its
+        // other addresses.
         table.rules_to(ours.iter().copied().chain(self.behind()), jump("gossip"));
         table.rule(&[counter(REFUSED_IN)], DROP);
     }

@@ -6,7 +6,8 @@
 //! ```text
 //! chain stray     { udp sport 9094 counter name stray drop }
 //! chain outside   { ip daddr { closed } return; ip saddr { ours } jump stray }
-//! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept; from or to port 9094 jump outside
+//! chain send      { hook output; oifgroup 9094 accept; oif "lo" accept
+//!                   from or to port 9094 jump outside
 //!                   goto strict_out }
 //! ```
 

@@ -8,9 +8,11 @@
 //! Alertmanager that retries its join each second.
 //!
 //! ```text
-//! chain signal    { "starting" update @starting, @patient for 2.9 s; "watching" update @patient; drop }
+//! chain signal    { "starting" update @starting, @patient for 2.9 s
+//!                   "watching" update @patient; drop }
 //! chain no_tunnel { ip saddr { ours } accept; reject with tcp reset }
-//! chain unserved  { tcp dport @patient accept; tcp flags syn tcp dport @starting reject with tcp reset }
+//! chain unserved  { tcp dport @patient accept
+//!                   tcp flags syn tcp dport @starting reject with tcp reset }
 //! chain connect   { oifgroup 9094 goto unserved; ip daddr { closed } goto no_tunnel }
 //! chain dial      { hook output; oif "lo" udp dport 9094 { about our address } jump signal
 //!                   oif != "lo" tcp dport 9094 goto connect }
@@ -101,7 +103,8 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.reset(&tcp);
     }
 
-    // `unserved`: resets a starting member's SYN after the grace period, unless a daemon watches the join.
+    // `unserved`: resets a starting member's SYN after the grace period, unless a daemon watches
+    // the join.
     table.chain("unserved", None);
     if has_timer {
         table.rule(&[tcp.clone(), opens_no_connection()], ACCEPT);

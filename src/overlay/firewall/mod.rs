@@ -1,14 +1,16 @@
 //! The firewall of the overlay: the nftables table `inet hushwire_INTERFACE`.
 //!
-//! A packet from or to an overlay address passes through the interface or is dropped, and only allowed traffic passes
-//! through the interface. The table also protects while the interface is missing or hushwire is not running.
+//! A packet from or to an overlay address passes through the interface or is dropped, and only
+//! allowed traffic passes through the interface. The table also protects while the interface is
+//! missing or hushwire is not running.
 //!
-//! Another interface can have such an address too, through a misconfiguration or a network that was added later. On
-//! that interface the rules block only the gossip ports, so that the machine stays reachable. A neighbour cannot
-//! exploit this: the rules check which interface owns the address, whatever the packet claims.
+//! Another interface can have such an address too, through a misconfiguration or a network that was
+//! added later. On that interface the rules block only the gossip ports, so that the machine stays
+//! reachable. A neighbour cannot exploit this: the rules check which interface owns the address,
+//! whatever the packet claims.
 //!
-//! Operators save the entire ruleset with `nft list ruleset`, and restore it later. So `nft` must be able to load the
-//! table, and a restored table, which may be stale, is replaced at once.
+//! Operators save the entire ruleset with `nft list ruleset`, and restore it later. So `nft` must
+//! be able to load the table, and a restored table, which may be stale, is replaced at once.
 //!
 //! This file installs the table and keeps it intact. [`chains`] has its rules.
 
@@ -72,7 +74,8 @@ impl Firewall {
         Self { table: table_name(interface), confined: None, installed: None, generation: None }
     }
 
-    /// Installs the table unless it is intact, and deletes stale ones. Returns true if another program had changed it.
+    /// Installs the table unless it is intact, and deletes stale ones. Returns true if another
+    /// program had changed it.
     ///
     /// `present` returns the interface's current addresses. A former overlay address stays
     /// protected for as long as the interface has it.
@@ -111,14 +114,16 @@ impl Firewall {
             })?;
         }
 
-        // Delete stale tables last, so that no packet can leave unencrypted in between. After an error, the next call retries.
+        // Delete stale tables last, so that no packet can leave unencrypted in between. After an
+        // error, the next call retries.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
         Ok(was_there && !is_intact)
     }
 
-    /// Returns true if the table was intact after the last correction, and its rules are still the declared ones.
+    /// Returns true if the table was intact after the last correction, and its rules are still the
+    /// declared ones.
     pub(super) fn is_settled(&self) -> bool {
         self.installed.is_some() && self.generation.is_some()
     }

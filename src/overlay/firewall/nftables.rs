@@ -1,8 +1,8 @@
 //! nftables: builds, installs and lists tables with netlink messages.
 //!
-//! The kernel numbers the attributes of each object from 1, in the order of `linux/netfilter/nf_tables.h`. The
-//! lists here have the same order, with `&[]` for an absent attribute. To see the expressions of a rule, run
-//! `nft --debug=netlink list table`.
+//! The kernel numbers the attributes of each object from 1, in the order of
+//! `linux/netfilter/nf_tables.h`. The lists here have the same order, with `&[]` for an absent
+//! attribute. To see the expressions of a rule, run `nft --debug=netlink list table`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -171,7 +171,8 @@ impl Table {
         self.rules_for(DADDR, networks, verdict);
     }
 
-    /// Adds firewall rules for packets whose source or destination, as the first argument selects, is in these networks. Networks with the same prefix length share one rule.
+    /// Adds firewall rules for packets whose source or destination, as the first argument selects,
+    /// is in these networks. Networks with the same prefix length share one rule.
     pub fn rules_for(
         &mut self,
         [ipv4, ipv6]: Address,
@@ -196,7 +197,8 @@ impl Table {
         }
     }
 
-    /// Returns the expressions that match a packet with one of these values at an offset from its transport header.
+    /// Returns the expressions that match a packet with one of these values at an offset from its
+    /// transport header.
     pub(super) fn transport_has_any(&mut self, offset: usize, values: &[Vec<u8>]) -> Vec<u8> {
         let width = values.first().map_or(0, Vec::len);
         [load_transport(offset, width), self.set(TYPE_INTEGER, width, values)].concat()
@@ -208,7 +210,8 @@ impl Table {
         let (name, id) = (b"__set%d\0", self.next_set_id());
         let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
         let (kind, width) = (number(kind), number(width as i32));
-        // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage collector.
+        // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage
+        // collector.
         let size = list(&[&number(elements.len() as i32)]);
         self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &size, &id]);
 
@@ -328,12 +331,14 @@ pub fn has_any_bit(field: Field, mask: &[u8]) -> Vec<u8> {
     [load(field), and(mask), cmp(libc::NFT_CMP_NEQ, &vec![0; mask.len()])].concat()
 }
 
-/// Returns the expressions that match a packet with these bytes at an offset from its transport header.
+/// Returns the expressions that match a packet with these bytes at an offset from its transport
+/// header.
 pub(super) fn transport_has(offset: usize, bytes: &[u8]) -> Vec<u8> {
     [load_transport(offset, bytes.len()), cmp(libc::NFT_CMP_EQ, bytes)].concat()
 }
 
-/// Returns the expressions that match a TCP segment with a header of this many words, followed by these bytes.
+/// Returns the expressions that match a TCP segment with a header of this many words, followed by
+/// these bytes.
 pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
     [
         is(L4PROTO, &[libc::IPPROTO_TCP as u8]),
@@ -374,7 +379,8 @@ pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 
     [load_flow(is_ipv6, address, ports), lookup].concat()
 }
 
-/// Returns the expressions that keep a packet's destination port in a set for this long, from now on.
+/// Returns the expressions that keep a packet's destination port in a set for this long, from now
+/// on.
 pub(super) fn remember_port(set: &str, time: Duration) -> Vec<u8> {
     let (update, time) =
         (number(libc::NFT_DYNSET_OP_UPDATE), (time.as_millis() as u64).to_be_bytes());
@@ -451,7 +457,8 @@ fn number(value: i32) -> [u8; 4] {
     value.to_be_bytes()
 }
 
-/// Returns the kernel's listing of a table: its dormant flag, chains and rules, without packet counts.
+/// Returns the kernel's listing of a table: its dormant flag, chains and rules, without packet
+/// counts.
 pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let table = text(table);
     let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
@@ -544,7 +551,8 @@ pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> 
     Ok(u64::from_be_bytes(bytes_at(count, 0)?))
 }
 
-/// Sends a request. Returns the attributes of the responses without the header, which changes with each generation.
+/// Sends a request. Returns the attributes of the responses without the header, which changes with
+/// each generation.
 fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let answers = kernel.request(messages).map_err(|error| match error.raw_os_error() {
         // A kernel without nf_tables does not know the request.

@@ -6,7 +6,8 @@
 //! another version, so the datagram's format must never change.
 //!
 //! ```text
-//! chain probe { hook output; oif "lo" udp @th,64,64 "hushwire" @th,128,128 { every overlay address } drop }
+//! chain probe { hook output
+//!               oif "lo" udp @th,64,64 "hushwire" @th,128,128 { every overlay address } drop }
 //! ```
 
 use std::io::{self, ErrorKind};
@@ -20,7 +21,8 @@ pub(super) const UDP_HEADER_LEN: usize = 8;
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
 
-    // `probe`: an output hook that drops the datagram of `protects` if it names a protected address.
+    // `probe`: an output hook that drops the datagram of `protects` if it names a protected
+    // address.
     table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
     if !addresses.is_empty() {
         let is_probe = [
@@ -33,7 +35,8 @@ pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAdd
     }
 }
 
-/// Returns true if an installed table keeps packets to all of these addresses from leaving outside the tunnel.
+/// Returns true if an installed table keeps packets to all of these addresses from leaving outside
+/// the tunnel.
 pub(crate) fn protects(addresses: impl IntoIterator<Item = IpAddr>) -> bool {
     // A probe that cannot be sent proves no protection.
     let Ok(socket) = open_probe_socket() else { return false };

@@ -1,7 +1,8 @@
 //! Deletes firewall tables that no hushwire manages.
 //!
-//! They come from earlier versions, from a start with another interface name, and from rulesets that an operator saved
-//! and restored. Their rules are outdated, and would drop the gossip of the current overlay.
+//! They come from earlier versions, from a start with another interface name, and from rulesets
+//! that an operator saved and restored. Their rules are outdated, and would drop the gossip of the
+//! current overlay.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -51,7 +52,8 @@ fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> 
     Ok(!others.iter().any(|(_, group, _)| is_hushwires(&name, *group)))
 }
 
-/// Returns true if the kernel's listing of a rule or set contains one of these IPv4 or IPv6 addresses.
+/// Returns true if the kernel's listing of a rule or set contains one of these IPv4 or IPv6
+/// addresses.
 fn has_any_address(listing: &[u8], addresses: &BTreeSet<Vec<u8>>) -> bool {
     // The kernel aligns all values to four bytes.
     let mut values = listing.windows(4).step_by(4).chain(listing.windows(16).step_by(4));

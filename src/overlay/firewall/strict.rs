@@ -1,4 +1,5 @@
-//! The firewall rules of `strict`, which block gossip outside the tunnel and must never block a notification.
+//! The firewall rules of `strict`, which block gossip outside the tunnel and must never block a
+//! notification.
 //!
 //! A notification receiver can listen on any TCP port, including the gossip port. So a connection
 //! is refused only if its first bytes are gossip, or if Alertmanager is seen to listen on the port.
@@ -13,7 +14,8 @@
 //! chain refuse      { jump spared; counter name stray; reject with tcp reset; drop }
 //! chain memberlist  { tcp doff 8 @th,256,56 0x0982a4416c676f goto refuse; … }
 //! chain tls         { tcp doff 8 @th,256,24 0x160303 goto refuse; … }
-//! chain strict_out  { oifgroup { overlays } accept; ip daddr { closed } accept; udp from or to 9094 goto refuse
+//! chain strict_out  { oifgroup { overlays } accept; ip daddr { closed } accept
+//!                     udp from or to 9094 goto refuse
 //!                     tcp sport 9094 jump tls; tcp from or to 9094 goto memberlist }
 //! chain exposed     { udp drop; goto refuse }
 //! chain strict_in   { iifgroup { overlays } accept; ip daddr { Alertmanager's } goto exposed
@@ -115,7 +117,8 @@ impl Confined {
             table.rule(&[tcp.clone(), has_port(field)], goto("memberlist"));
         }
 
-        // `exposed`: closes a gossip port that a confined Alertmanager has opened outside the overlay.
+        // `exposed`: closes a gossip port that a confined Alertmanager has opened outside the
+        // overlay.
         table.chain("exposed", None);
         table.rule(std::slice::from_ref(&udp), DROP);
         table.rule(&[], goto("refuse"));

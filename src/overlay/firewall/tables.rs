@@ -53,7 +53,8 @@ pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<Users>> {
     strict::read(&Netlink::netfilter()?, &table_name(interface))
 }
 
-/// Protects the addresses of an overlay if its configuration has errors. The first start removes this table.
+/// Protects the addresses of an overlay if its configuration has errors. The first start removes
+/// this table.
 ///
 /// # Errors
 /// The kernel's error.
@@ -106,7 +107,8 @@ fn remove_unused_rules() -> io::Result<()> {
     policy_rules::remove(&Netlink::route()?, None)
 }
 
-/// Deletes the firewall table of an interface, in hushwire's own namespace and the interface's. Errors are ignored.
+/// Deletes the firewall table of an interface, in hushwire's own namespace and the interface's.
+/// Errors are ignored.
 pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
 
@@ -118,12 +120,14 @@ pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     }
 }
 
-/// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns their names.
+/// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns
+/// their names.
 ///
 /// `is_running` returns true if a hushwire is running for an interface.
 ///
 /// # Errors
-/// Fails if a table belongs to a running hushwire, or that namespace cannot be entered; the others are still deleted.
+/// Fails if a table belongs to a running hushwire, or that namespace cannot be entered; the others
+/// are still deleted.
 pub fn remove_firewalls(
     there: Option<Namespace>,
     is_running: impl Fn(&str) -> bool + Sync,

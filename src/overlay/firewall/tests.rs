@@ -31,7 +31,8 @@ fn overlay() -> Overlay {
 
 /// Installs the table as on a kernel that lacks some features.
 ///
-/// Returns whether a reply passes, and whether an unsolicited datagram with the same source port does.
+/// Returns whether a reply passes, and whether an unsolicited datagram with the same source port
+/// does.
 fn udp_replies_without(refused: &[UdpReplies]) -> (bool, bool) {
     let overlay = overlay();
     unshare(CloneFlags::CLONE_NEWNET).unwrap();

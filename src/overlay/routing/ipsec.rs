@@ -1,11 +1,12 @@
 //! IPsec bypass policies for the packets of the overlay.
 //!
-//! A VPN's policy can cover overlay addresses, and then captures their packets. For IPv4, an interface setting prevents
-//! that. For outgoing IPv6 packets, the kernel has no such setting. So while a program uses IPsec, each IPv6 overlay
-//! address of this machine has two bypass policies, which take precedence over those of a VPN:
+//! A VPN's policy can cover overlay addresses, and then captures their packets. For IPv4, an
+//! interface setting prevents that. For outgoing IPv6 packets, the kernel has no such setting. So
+//! while a program uses IPsec, each IPv6 overlay address of this machine has two bypass policies,
+//! which take precedence over those of a VPN:
 //!
 //! ```text
-//! src fd99::1/128 dst ::/0 uid 14646411 dir out priority 0       # the uid stands for the interface
+//! src fd99::1/128 dst ::/0 uid 14646411 dir out priority 0   # the uid stands for the interface
 //! src ::/0 dst fd99::1/128 uid 14646411 dir in priority 0
 //! ```
 
@@ -107,7 +108,8 @@ pub fn remove(interface: &str) -> io::Result<()> {
     replace(group(interface), Vec::new())
 }
 
-/// Returns a socket that gets a message for each change of a policy; `None` on a machine without IPsec.
+/// Returns a socket that gets a message for each change of a policy; `None` on a machine without
+/// IPsec.
 pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
     is_in_use().then(netlink::changed_ipsec_policies)
 }

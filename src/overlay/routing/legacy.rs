@@ -1,6 +1,7 @@
 //! Removes the leftovers of hushwire 0.1 in the kernel: policy rules and `unreachable` routes.
 //!
-//! After an upgrade, they would remain until the next reboot. This file stays as long as upgrades from 0.1 are supported.
+//! After an upgrade, they would remain until the next reboot. This file stays as long as upgrades
+//! from 0.1 are supported.
 
 use std::io;
 

@@ -1,8 +1,8 @@
 //! The policy routing rule that gives the overlay precedence over the routes of any VPN.
 //!
-//! A VPN adds rules ahead of the main routing table, and its routes can cover overlay addresses. So the host routes to
-//! overlay addresses are also in a dedicated table, which the kernel consults first. It has no other routes, so packets
-//! to all other addresses fall through to the next rule.
+//! A VPN adds rules ahead of the main routing table, and its routes can cover overlay addresses. So
+//! the host routes to overlay addresses are also in a dedicated table, which the kernel consults
+//! first. It has no other routes, so packets to all other addresses fall through to the next rule.
 //!
 //! ```text
 //! 0:      from all lookup local
@@ -68,7 +68,8 @@ impl Rule {
     }
 }
 
-/// Returns the rules of an address family in evaluation order; `None` if the kernel lacks policy routing or this family.
+/// Returns the rules of an address family in evaluation order; `None` if the kernel lacks policy
+/// routing or this family.
 fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
     let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; HEADER - 1]]);
     match kernel.request(&list) {
@@ -82,10 +83,11 @@ fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
 
 /// Puts the rule for an interface ahead of those of all other programs.
 ///
-/// Returns true if this changed anything, and `None` if the kernel lacks policy routing or this address family.
+/// Returns true if this changed anything, and `None` if the kernel lacks policy routing or this
+/// address family.
 ///
-/// A rule that is added without a priority, as `wg-quick` does, goes ahead of all others. So this must be called again
-/// when rules have changed.
+/// A rule that is added without a priority, as `wg-quick` does, goes ahead of all others. So this
+/// must be called again when rules have changed.
 ///
 /// # Errors
 /// The kernel's error.

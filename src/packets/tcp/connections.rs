@@ -1,4 +1,5 @@
-//! The packet loop's TCP connections. It reads and writes them itself, so a standby never wakes the main thread.
+//! The packet loop's TCP connections. It reads and writes them itself, so a standby never wakes the
+//! main thread.
 //!
 //! transport.rs hands them over, and tunnel/path.rs decides which datagrams take one.
 
@@ -145,7 +146,8 @@ impl Connections {
     pub(in crate::packets) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
         let Some(connection) = self.open.remove(&stream) else { return };
         debug!(with = %connection.endpoint.address, reason, "TCP connection closed");
-        // The parent may not have closed its descriptor yet, which would keep the socket registered.
+        // The parent may not have closed its descriptor yet, which would keep the socket
+        // registered.
         let _ = epoll::delete(&*self.epoll, &connection.framed);
         self.deadlines.remove(&(connection.deadline, stream));
         device.close_stream(stream);

@@ -1,4 +1,5 @@
-//! Datagrams on a nonblocking TCP socket. Each has a two-byte big-endian length prefix, which does not count itself.
+//! Datagrams on a nonblocking TCP socket. Each has a two-byte big-endian length prefix, which does
+//! not count itself.
 //!
 //! Like a UDP socket, a connection drops datagrams when its queue is full. The limit is higher for
 //! gossip, because gossip that is dropped here is not resent: the peer's next datagram would seem

@@ -1,4 +1,5 @@
-//! The packet loop's half of the TCP fallback. The worker's half, which dials and accepts, is in its `underlay/tcp/`.
+//! The packet loop's half of the TCP fallback. The worker's half, which dials and accepts, is in
+//! its `underlay/tcp/`.
 //!
 //! - [`transport`] takes a connection through its first handshake, and hands it to the loop
 //! - [`connections`] holds the open connections

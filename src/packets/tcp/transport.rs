@@ -1,4 +1,5 @@
-//! The TCP transport: hands connections to the packet loop, where they carry datagrams while UDP is blocked.
+//! The TCP transport: hands connections to the packet loop, where they carry datagrams while UDP is
+//! blocked.
 //!
 //! A connection must begin with a handshake initiation from a configured peer. Otherwise, it is
 //! closed without a response.
@@ -19,7 +20,8 @@ use crate::tunnel::PublicKey;
 const INITIATION_LEN: u16 = 148;
 /// Timeout for the first datagram.
 const INITIATION_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of initiations before the first response: during a key rotation, peers send one for each key.
+/// Maximum number of initiations before the first response: during a key rotation, peers send one
+/// for each key.
 const MAX_INITIATIONS: usize = 2;
 
 /// A connection with a peer. Dropping this value closes it, so an aborted task leaks no connection.
@@ -64,7 +66,8 @@ pub(crate) async fn wait_while_connected(packets: &Commands, peer: PublicKey) {
     let _ = end.await;
 }
 
-/// Returns true if UDP does not work with a peer, so that a connection would be more than a standby.
+/// Returns true if UDP does not work with a peer, so that a connection would be more than a
+/// standby.
 pub(crate) async fn is_needed(packets: &Commands, peer: PublicKey) -> bool {
     packets.run(move |packets, now| !packets.device.is_up_by_udp(now, &peer)).await == Ok(true)
 }
@@ -109,8 +112,8 @@ pub async fn dialed(
     packets.run(begin).await
 }
 
-/// Responds to the handshake on an accepted connection. Returns `None` if it is not a peer: close the
-/// connection then.
+/// Responds to the handshake on an accepted connection. Returns `None` if it is not a peer: close
+/// the connection then.
 ///
 /// # Errors
 /// [`Ended`].

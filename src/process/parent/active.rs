@@ -143,7 +143,8 @@ impl Active {
         }
     }
 
-    /// Returns true if this is a newly loaded configuration, as opposed to a restart of a crashed worker.
+    /// Returns true if this is a newly loaded configuration, as opposed to a restart of a crashed
+    /// worker.
     pub(super) fn is_reload(&self, loaded: &Rc<LoadedConfig>) -> bool {
         !Rc::ptr_eq(&self.current.loaded, loaded)
     }
@@ -213,13 +214,15 @@ impl Active {
         service.reloaded(self.status_line());
     }
 
-    /// Routes addresses of removed machines into the interface, while an Alertmanager runs that may remember them.
+    /// Routes addresses of removed machines into the interface, while an Alertmanager runs that may
+    /// remember them.
     pub(super) fn route_removed(&mut self, addresses: BTreeSet<IpNet>) {
         let is_needed = self.member.is_running();
         self.overlay.set_extra_routes(if is_needed { addresses } else { BTreeSet::new() });
     }
 
-    /// Reconciles the overlay. `blocked` are the new blocked prefixes, if another interface or route has changed.
+    /// Reconciles the overlay. `blocked` are the new blocked prefixes, if another interface or
+    /// route has changed.
     pub(super) fn reconcile(
         &mut self,
         blocked: Option<BTreeSet<IpNet>>,
@@ -239,7 +242,8 @@ impl Active {
         pass
     }
 
-    /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of removed files.
+    /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of
+    /// removed files.
     pub(super) fn restore_sockets(&mut self, service: &Service) -> u64 {
         let Generation { config, sockets, .. } = &mut self.current;
         let worker = self.worker.as_ref();
@@ -351,7 +355,8 @@ impl Active {
         self.scans.is_scan_due()
     }
 
-    /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks are not blocked.
+    /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks
+    /// are not blocked.
     pub(super) fn scan_conflicts(&mut self, unblocked: &[Warning]) {
         let Generation { config, sockets, .. } = &self.current;
         let RouteConflicts { overlaps, misrouted } =

@@ -1,4 +1,5 @@
-//! What the kernel tells the parent about the local Alertmanager: that it has started, or gossips outside the overlay.
+//! What the kernel tells the parent about the local Alertmanager: that it has started, or gossips
+//! outside the overlay.
 
 use std::time::Duration;
 

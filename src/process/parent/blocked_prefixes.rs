@@ -1,4 +1,5 @@
-//! The prefixes that the firewall blocks outside the tunnel, although no machine in the configuration has them.
+//! The prefixes that the firewall blocks outside the tunnel, although no machine in the
+//! configuration has them.
 //!
 //! Alertmanagers learn about members from each other. So the local Alertmanager also sends to
 //! machines that were removed from the local configuration, or are not in it yet.
@@ -29,7 +30,8 @@ pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// When the last machine was removed, or hushwire started.
     last_removal: Instant,
-    /// The names that the overlay interface has had. A reload to another name keeps the old interface for a moment.
+    /// The names that the overlay interface has had. A reload to another name keeps the old
+    /// interface for a moment.
     interfaces: Vec<String>,
     /// The subnets of the overlay.
     networks: Vec<IpNet>,
@@ -63,7 +65,8 @@ impl BlockedPrefixes {
         self.close(config)
     }
 
-    /// Returns the addresses of removed machines that are routed into the interface, where the worker drops packets.
+    /// Returns the addresses of removed machines that are routed into the interface, where the
+    /// worker drops packets.
     ///
     /// Without the route, the firewall would drop Alertmanager's probes, and the send call would
     /// fail. Alertmanager 0.25 does not count that as an unanswered probe, and would list the
@@ -137,7 +140,8 @@ fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>
     (closed, open)
 }
 
-/// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of the overlay interface.
+/// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of
+/// the overlay interface.
 pub(crate) fn open_network_warnings(config: &Config, interfaces: &[String]) -> Vec<Warning> {
     let (_, reasons) = split(&config.network, interfaces);
     reasons

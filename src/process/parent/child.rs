@@ -122,7 +122,8 @@ impl Child {
         self.silence.exceeds(timeout)
     }
 
-    /// Waits for the next message; without a worker, forever. Returns `None` once the worker has exited.
+    /// Waits for the next message; without a worker, forever. Returns `None` once the worker has
+    /// exited.
     pub(super) async fn next(this: Option<&Self>) -> Option<FromWorker> {
         let Some(worker) = this else { return std::future::pending().await };
         match worker.link.receive().await {

@@ -43,7 +43,8 @@ impl ConfigSource {
         Ok(LoadedConfig::parse(config::read(&self.path)?, &self.path)?)
     }
 
-    /// Returns true if the file or a key file has changed since [`Self::read`]. Always false without `--watch`.
+    /// Returns true if the file or a key file has changed since [`Self::read`]. Always false
+    /// without `--watch`.
     pub(super) fn has_changed(&mut self) -> bool {
         self.watch.as_mut().is_some_and(Watch::has_changed)
     }
@@ -93,7 +94,8 @@ impl ConfigSource {
         Some(loaded.into_fallback(problem, revoked))
     }
 
-    /// Returns the file if it is valid, and unchanged since the last call: an editor may not have finished writing.
+    /// Returns the file if it is valid, and unchanged since the last call: an editor may not have
+    /// finished writing.
     pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
         // A read error needs no report: the status already says that the file has errors.
         let text = config::read(&self.path).ok()?;

@@ -28,7 +28,8 @@ pub(super) fn is_plain(container: &Endpoint) -> bool {
     !sandbox.is_empty() && sandbox.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns the container that had the interface when hushwire exited. `tun` is the interface if it still exists.
+/// Returns the container that had the interface when hushwire exited. `tun` is the interface if it
+/// still exists.
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     // Without a valid file, the interface shows which container has it.
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();

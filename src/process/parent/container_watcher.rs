@@ -1,7 +1,7 @@
 //! The helper process that queries Docker for the container of `netns`, as the parent sees it.
 //!
-//! The parent never talks to Docker, which may respond slowly. It gets a descriptor of the container's init process,
-//! and opens that process's network namespace.
+//! The parent never talks to Docker, which may respond slowly. It gets a descriptor of the
+//! container's init process, and opens that process's network namespace.
 
 use std::future::pending;
 use std::io;

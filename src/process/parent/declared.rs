@@ -37,9 +37,11 @@ pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
     }
 }
 
-/// Returns the routes of a configuration, except to subnets in which another interface has an address.
+/// Returns the routes of a configuration, except to subnets in which another interface has an
+/// address.
 ///
-/// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and always stays.
+/// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and
+/// always stays.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
     routes(config)

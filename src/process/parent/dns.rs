@@ -1,6 +1,7 @@
 //! Spawns the processes that resolve peers' host names, because the worker may not spawn any.
 //!
-//! The worker reads their output. It is untrusted input from the network, so the parent never reads it.
+//! The worker reads their output. It is untrusted input from the network, so the parent never reads
+//! it.
 
 use std::io;
 use std::os::fd::AsFd;

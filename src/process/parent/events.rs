@@ -144,7 +144,8 @@ impl Events {
         }
     }
 
-    /// Returns true if an interface, an address, a route or a policy rule has changed since the last call.
+    /// Returns true if an interface, an address, a route or a policy rule has changed since the
+    /// last call.
     pub(super) fn have_routes_changed(&self) -> bool {
         self.routes.take()
     }

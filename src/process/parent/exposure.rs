@@ -1,4 +1,5 @@
-//! Watches whether the local Alertmanager is outside the overlay, and keeps the rules of `strict` up to date.
+//! Watches whether the local Alertmanager is outside the overlay, and keeps the rules of `strict`
+//! up to date.
 
 use std::net::SocketAddr;
 
@@ -48,7 +49,8 @@ pub(super) struct Exposure {
 }
 
 impl Exposure {
-    /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket has changed.
+    /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket
+    /// has changed.
     pub(super) fn update(
         &mut self,
         config: &Config,
@@ -126,7 +128,8 @@ impl Exposure {
         }
     }
 
-    /// Makes the next update derive the rules again, because a reload has changed the configuration.
+    /// Makes the next update derive the rules again, because a reload has changed the
+    /// configuration.
     pub(super) fn invalidate(&mut self) {
         self.observed = None;
         self.here.forget_users();

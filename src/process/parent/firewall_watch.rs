@@ -1,4 +1,5 @@
-//! Detects at once when another program changes a firewall table of hushwire, as `nft flush ruleset` does.
+//! Detects at once when another program changes a firewall table of hushwire, as
+//! `nft flush ruleset` does.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use crate::overlay::ALL_TABLES;
 use crate::sys::netlink::TableMonitor;
 use crate::sys::readable;
 
-/// The minimum interval between two reads: another program can change thousands of rules in a second.
+/// The minimum interval between two reads: another program can change thousands of rules in a
+/// second.
 const INTERVAL: Duration = Duration::from_millis(10);
 
 /// The firewall tables in hushwire's own network namespace.
@@ -31,7 +33,8 @@ impl FirewallWatch {
         Self { monitor, next: Instant::now() }
     }
 
-    /// Waits until a table of hushwire has changed; without notifications, until the next poll. Cancel safe.
+    /// Waits until a table of hushwire has changed; without notifications, until the next poll.
+    /// Cancel safe.
     pub(super) async fn change(&mut self) {
         while let Some(monitor) = &self.monitor {
             sleep_until(self.next).await;

@@ -1,4 +1,5 @@
-//! The overlay in service: its reconciler, the container that has the interface, and the state after the last pass.
+//! The overlay in service: its reconciler, the container that has the interface, and the state
+//! after the last pass.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsFd;
@@ -140,9 +141,11 @@ impl ManagedOverlay {
         has_come_up
     }
 
-    /// Switches to another overlay, and runs `commit` as the last step. After an error, the current one stays declared.
+    /// Switches to another overlay, and runs `commit` as the last step. After an error, the current
+    /// one stays declared.
     ///
-    /// An interface with a new name comes up beside the old one, whose reconciler is returned for removal.
+    /// An interface with a new name comes up beside the old one, whose reconciler is returned for
+    /// removal.
     ///
     /// # Errors
     /// Fails if `commit` fails. A reload also fails if the new overlay cannot come up although the

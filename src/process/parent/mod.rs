@@ -7,8 +7,9 @@
 //!                    └──sockets────> worker: carries packets
 //! ```
 //!
-//! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`] through [`Startup`] to
-//! [`Active`]. The parent never reads a key, or any input from a peer or the control socket.
+//! A first start, a reload and a restart after a crash all take this path, from [`ConfigSource`]
+//! through [`Startup`] to [`Active`]. The parent never reads a key, or any input from a peer or the
+//! control socket.
 //!
 //! A *check* compares the host with the declared state. It runs twice a second while something is
 //! wrong or in progress. Otherwise the parent *rests*: it checks only every 5 s, and after one of
@@ -96,7 +97,8 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(30);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for a replaced worker to send its last responses. It carries packets until then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for which `--watch` keeps the tunnel after SIGTERM, so that Alertmanager can tell its peers that it leaves.
+/// Time for which `--watch` keeps the tunnel after SIGTERM, so that Alertmanager can tell its peers
+/// that it leaves.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 /// Capabilities for interfaces, addresses, routes and the firewall, and for a port below 1024.
 const BASE_CAPABILITIES: CapabilitySet =
@@ -105,7 +107,8 @@ const BASE_CAPABILITIES: CapabilitySet =
 /// process.
 const NETNS_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN.union(CapabilitySet::SYS_PTRACE);
 
-/// The response to Docker if systemd holds the driver's socket, but hushwire does not run as the driver.
+/// The response to Docker if systemd holds the driver's socket, but hushwire does not run as the
+/// driver.
 const NO_DRIVER: &str =
     "it is not Docker's network driver: hushwire.service.d/docker-plugin.conf makes it one";
 
@@ -405,7 +408,8 @@ impl Parent {
         }
     }
 
-    /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns the error.
+    /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns
+    /// the error.
     fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
         match self.source.fallback(&error) {
             // If the last good copy fails too, report the file's error, which is the one to fix.
@@ -467,7 +471,8 @@ impl Parent {
         self.on_failure(&attempt, error)
     }
 
-    /// Handles a failed attempt. Returns the error if hushwire must exit, for its service manager to restart it.
+    /// Handles a failed attempt. Returns the error if hushwire must exit, for its service manager
+    /// to restart it.
     fn on_failure(&mut self, attempt: &Attempt, error: Error) -> Result<(), Error> {
         if attempt.is_speculative {
             debug!("the configuration file cannot be used yet:\n{error}");
@@ -488,7 +493,8 @@ impl Parent {
         started.or_else(|error| self.give_up(error))
     }
 
-    /// Puts a worker and its configuration into service. After an error, the previous worker and overlay remain.
+    /// Puts a worker and its configuration into service. After an error, the previous worker and
+    /// overlay remain.
     async fn activate(
         &mut self,
         worker: Child,
@@ -655,7 +661,8 @@ impl Parent {
         published
     }
 
-    /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is down.
+    /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is
+    /// down.
     fn reconcile(&mut self) -> Option<overlay::Error> {
         let blocked = self.events.have_routes_changed().then(|| self.blocked.present());
         let active = self.active.as_mut()?;
@@ -781,7 +788,8 @@ impl Parent {
         };
 
         let status = worker.reap().await;
-        // A worker that exits with an error has logged it, and the next one would fail the same way.
+        // A worker that exits with an error has logged it, and the next one would fail the same
+        // way.
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
         }
@@ -833,7 +841,8 @@ impl Parent {
         }
     }
 
-    /// Gives the interface to a container that Docker is starting, or takes it from one that has stopped.
+    /// Gives the interface to a container that Docker is starting, or takes it from one that has
+    /// stopped.
     fn on_docker_request(&mut self, container: Option<&Endpoint>) {
         if let Some(active) = self.active.as_mut().filter(|active| active.config().docker_plugin) {
             active.overlay_mut().set_container(container.cloned().filter(container::is_plain));

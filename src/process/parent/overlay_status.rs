@@ -1,4 +1,5 @@
-//! Summarizes the state of the overlay for operators and the service manager, and sets the poll interval.
+//! Summarizes the state of the overlay for operators and the service manager, and sets the poll
+//! interval.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Reports to the service manager (systemd), which also stores descriptors for the next start.
 //!
-//! Without a service manager, these functions do nothing. An error is logged, and hushwire continues.
+//! Without a service manager, these functions do nothing. An error is logged, and hushwire
+//! continues.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd, OwnedFd};
@@ -50,7 +51,8 @@ enum Phase {
 }
 
 impl Service {
-    /// Connects to the service manager and takes its descriptors. Call this before opening other descriptors.
+    /// Connects to the service manager and takes its descriptors. Call this before opening other
+    /// descriptors.
     pub fn connect(environment: &ServiceEnvironment) -> Self {
         let count =
             number(&environment.listen_fds).filter(|_| is_us(number(&environment.listen_pid)));
@@ -104,7 +106,8 @@ impl Service {
     /// Makes the service manager close a stored descriptor.
     pub fn remove_stored(&self, name: &str) {
         if let Some(notifier) = &self.notifier {
-            // A service manager that cannot be reached has stored nothing, and `store` has warned of that.
+            // A service manager that cannot be reached has stored nothing, and `store` has warned
+            // of that.
             let _ = notifier.remove(name);
         }
     }
@@ -122,7 +125,8 @@ impl Service {
         self.phase != Phase::Starting
     }
 
-    /// Reports the beginning of a reload. systemd refuses further reloads until [`Service::reloaded`].
+    /// Reports the beginning of a reload. systemd refuses further reloads until
+    /// [`Service::reloaded`].
     pub fn reloading(&mut self) {
         if self.phase == Phase::Starting {
             return;

@@ -28,8 +28,8 @@ use crate::sys::udp::{Family, Udp};
 /// The name of the socket for Docker (`FileDescriptorName` in hushwire-docker.socket).
 pub(super) const DOCKER: &str = "docker";
 
-/// A listening socket. Its file is removed before the socket closes, so that no one finds a file without a
-/// listener.
+/// A listening socket. Its file is removed before the socket closes, so that no one finds a file
+/// without a listener.
 pub(in crate::process) type Listener = (SocketFile, UnixListener);
 
 /// The sockets of one configuration.
@@ -89,7 +89,8 @@ impl Sockets {
         })
     }
 
-    /// Changes the firewall mark of the underlay sockets. After an error, they keep the current one.
+    /// Changes the firewall mark of the underlay sockets. After an error, they keep the current
+    /// one.
     pub(super) fn change_fwmark(&self, present: u32, wanted: u32) -> Result<(), Error> {
         if present == wanted {
             return Ok(());
@@ -119,9 +120,11 @@ impl Sockets {
         }
     }
 
-    /// Recreates listening sockets whose files another program has removed, and sends them to the worker.
+    /// Recreates listening sockets whose files another program has removed, and sends them to the
+    /// worker.
     ///
-    /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no hushwire.
+    /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no
+    /// hushwire.
     pub(super) fn restore(&mut self, interface: &str, worker: Option<&Child>) -> Vec<PathBuf> {
         type Listen<'a> = &'a dyn Fn() -> Result<Listener, BindError>;
         let all: [(_, _, Listen<'_>); 2] = [
@@ -161,7 +164,8 @@ impl Sockets {
         restored
     }
 
-    /// Opens the metrics socket if its port was in use at startup, and sends it to the worker. Returns its address.
+    /// Opens the metrics socket if its port was in use at startup, and sends it to the worker.
+    /// Returns its address.
     pub(super) fn restore_metrics(
         &mut self,
         config: &Config,
@@ -179,7 +183,8 @@ impl Sockets {
         Some(address)
     }
 
-    /// Binds the configured port if it was in use at startup, and sends it to the worker. Returns true on success.
+    /// Binds the configured port if it was in use at startup, and sends it to the worker. Returns
+    /// true on success.
     pub(super) fn restore_port(
         &mut self,
         config: &Config,
@@ -252,7 +257,8 @@ pub(super) fn send_tcp(worker: &Child, number: usize, is_ipv4: bool, fwmark: u32
     worker.send(&ToWorker::Tcp(number), &fds);
 }
 
-/// Opens underlay sockets with another source port, and sends them to the worker, which alone uses them.
+/// Opens underlay sockets with another source port, and sends them to the worker, which alone uses
+/// them.
 pub(super) fn send_other_port(worker: &Child, fwmark: u32) {
     match Udp::bind(0, fwmark) {
         Ok(udp) => send_port(worker, &udp),
@@ -328,7 +334,8 @@ fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
     })
 }
 
-/// Creates the control socket of an interface. Retries for `time`, until a killed predecessor has released it.
+/// Creates the control socket of an interface. Retries for `time`, until a killed predecessor has
+/// released it.
 pub(in crate::process) async fn bind_control(
     interface: &str,
     time: Duration,

@@ -1,4 +1,5 @@
-//! Starts workers, and tracks each until it has read its keys: timeouts, retries and the restart rate.
+//! Starts workers, and tracks each until it has read its keys: timeouts, retries and the restart
+//! rate.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -102,7 +103,8 @@ impl Startup {
         Ok(())
     }
 
-    /// Replaces a crashed worker, unless the last restart is too recent. Returns true if it has started one.
+    /// Replaces a crashed worker, unless the last restart is too recent. Returns true if it has
+    /// started one.
     pub(super) fn respawn(&mut self, loaded: &Rc<LoadedConfig>) -> Result<bool, Error> {
         if self.is_busy() || self.last_restart.is_some_and(|last| last.elapsed() < RESTART_INTERVAL)
         {
@@ -159,7 +161,8 @@ impl Startup {
         Some((error, attempt))
     }
 
-    /// Schedules a retry if a port or socket is in use, such as by an exiting hushwire. Returns false otherwise.
+    /// Schedules a retry if a port or socket is in use, such as by an exiting hushwire. Returns
+    /// false otherwise.
     pub(super) fn delay(&mut self, attempt: &Attempt, error: &Error) -> bool {
         if !error.is_in_use() {
             return false;

@@ -1,6 +1,7 @@
 //! The listening ports of the TCP fallback.
 //!
-//! Such a port can be in use by another program. UDP does not depend on it, so hushwire continues and retries.
+//! Such a port can be in use by another program. UDP does not depend on it, so hushwire continues
+//! and retries.
 
 use std::io;
 use std::net::TcpListener;

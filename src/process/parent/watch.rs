@@ -1,4 +1,5 @@
-//! Detects changes to the configuration file, the site file and the key files, for `hushwire up --watch`.
+//! Detects changes to the configuration file, the site file and the key files, for
+//! `hushwire up --watch`.
 //!
 //! Each check compares the files' metadata, so no key is read. Symbolic links are followed, which
 //! detects an update that the kubelet makes by swapping a link.
@@ -61,7 +62,8 @@ impl Watch {
         self.loaded = self.fingerprint();
     }
 
-    /// Returns true if a file has changed, and has been stable since the last poll: a writer may not have finished.
+    /// Returns true if a file has changed, and has been stable since the last poll: a writer may
+    /// not have finished.
     pub(super) fn has_changed(&mut self) -> bool {
         let now = self.fingerprint();
         let before = std::mem::replace(&mut self.polled, now);

@@ -71,7 +71,8 @@ fn query_all(servers: &[SocketAddr], names: &[String]) -> Vec<IpAddr> {
     Vec::new()
 }
 
-/// Queries one server for the records of one type, over TCP if the response does not fit a datagram.
+/// Queries one server for the records of one type, over TCP if the response does not fit a
+/// datagram.
 fn query(server: SocketAddr, name: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
     let id = getrandom::u32().map_err(io::Error::other)? as u16;
     let request = encode_query(id, name, kind).ok_or(io::ErrorKind::InvalidInput)?;
@@ -149,7 +150,8 @@ fn number(bytes: &[u8], at: usize) -> Option<u16> {
     Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-/// Returns the position after a name, which ends with an empty label or a pointer (RFC 1035 section 4.1.4).
+/// Returns the position after a name, which ends with an empty label or a pointer (RFC 1035 section
+/// 4.1.4).
 fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match *bytes.get(at)? {

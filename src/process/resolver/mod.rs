@@ -1,8 +1,10 @@
-//! Resolves host names with `getent ahosts`, so that results match those of other programs on the machine.
+//! Resolves host names with `getent ahosts`, so that results match those of other programs on the
+//! machine.
 //!
-//! The C library's resolver supports several name servers, mDNS and the other sources of nsswitch.conf(5). The packaged
-//! binary is static and has none of that. A name server can also respond late, never, or with a malicious datagram. So
-//! each lookup runs in its own process, which has no keys and no capabilities: see [`sandbox`].
+//! The C library's resolver supports several name servers, mDNS and the other sources of
+//! nsswitch.conf(5). The packaged binary is static and has none of that. A name server can also
+//! respond late, never, or with a malicious datagram. So each lookup runs in its own process, which
+//! has no keys and no capabilities: see [`sandbox`].
 
 pub mod dns;
 pub(crate) mod sandbox;
@@ -17,15 +19,16 @@ use std::time::Duration;
 
 use crate::sys::end_with_starter;
 
-/// The time after which a lookup counts as hung. glibc waits up to 30 s for silent name servers, for each search domain,
-/// before it tries the next source of nsswitch.conf(5).
+/// The time after which a lookup counts as hung. glibc waits up to 30 s for silent name servers,
+/// for each search domain, before it tries the next source of nsswitch.conf(5).
 pub const LIMIT: Duration = Duration::from_secs(120);
 /// The maximum number of bytes read from the output of a lookup.
 pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
 // The public name that this constant had in version 0.3.
 #[doc(hidden)]
 pub use self::MAX_OUTPUT_LEN as MOST;
-/// The exit status of `getent` for a name without an address. It is the same if no name server responds.
+/// The exit status of `getent` for a name without an address. It is the same if no name server
+/// responds.
 const NOT_FOUND: i32 = 2;
 
 /// A process that resolves one host name. Dropping this kills it, without waiting for its exit.
@@ -41,7 +44,8 @@ impl Question {
         Self::start_hiding(&[], name, output)
     }
 
-    /// Like [`Question::start`], but also hides key files outside the usual directories from the process.
+    /// Like [`Question::start`], but also hides key files outside the usual directories from the
+    /// process.
     pub(crate) fn start_hiding(
         key_files: &[PathBuf],
         name: &str,
@@ -93,7 +97,8 @@ fn address(text: &str, port: u16) -> Option<SocketAddr> {
     }
 }
 
-/// Prints the addresses of a name to standard output, using `getent` or else this binary's own C library.
+/// Prints the addresses of a name to standard output, using `getent` or else this binary's own C
+/// library.
 ///
 /// Returns false if there are none.
 pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {

@@ -1,4 +1,5 @@
-//! The sandbox of a lookup. Its input comes from the network, so it has no privileges and cannot reach a key.
+//! The sandbox of a lookup. Its input comes from the network, so it has no privileges and cannot
+//! reach a key.
 
 use std::path::PathBuf;
 
@@ -11,7 +12,8 @@ use crate::sys::sandbox::{self, SandboxError};
 /// Directories that hold keys, also those of other instances.
 const KEY_DIRECTORIES: [&str; 4] =
     ["/etc/hushwire", "/run/credentials", "/run/secrets", KEY_COPIES];
-/// The sockets of nscd, systemd-resolved, Avahi, SSSD, nslcd and Winbind, which nsswitch.conf(5) can name for hosts.
+/// The sockets of nscd, systemd-resolved, Avahi, SSSD, nslcd and Winbind, which nsswitch.conf(5)
+/// can name for hosts.
 const NAME_SERVICES: [&str; 6] = [
     "/run/nscd",
     "/run/systemd/resolve/io.systemd.Resolve",

@@ -1,7 +1,7 @@
 //! The lock that lets only one supervisor run a tunnel with a state directory.
 //!
-//! `docker compose run` starts a second container with the volumes of the live one. Its tunnel would
-//! have the same key, and take the sessions with all peers away from the live member.
+//! `docker compose run` starts a second container with the volumes of the live one. Its tunnel
+//! would have the same key, and take the sessions with all peers away from the live member.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;

@@ -41,8 +41,8 @@ pub(crate) fn link_sockets() -> io::Result<()> {
     link_service_sockets(Path::new("/proc/1/root"))
 }
 
-/// Links the service's sockets into the directory of `wg`, and deletes its stale links. `root` is the root directory of
-/// the host.
+/// Links the service's sockets into the directory of `wg`, and deletes its stale links. `root` is
+/// the root directory of the host.
 ///
 /// # Errors
 /// The error of the file system. Only root may do this.

@@ -1,7 +1,8 @@
 //! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
 //!
-//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read. [`firewall`] protects
-//! gossip before it starts, and [`package`] decides what an upgrade or a removal does. A [`transaction`] changes it.
+//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
+//! [`firewall`] protects gossip before it starts, and [`package`] decides what an upgrade or a
+//! removal does. A [`transaction`] changes it.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
@@ -25,7 +26,8 @@ fn key_copies(unit: &str) -> PathBuf {
     Path::new(KEY_COPIES).join(unit)
 }
 
-/// Returns true if the package or `install.sh` has installed hushwire.service, whether or not systemd answers.
+/// Returns true if the package or `install.sh` has installed hushwire.service, whether or not
+/// systemd answers.
 pub(crate) fn is_installed() -> bool {
     let has_unit = |prefix| Path::new(prefix).join("lib/systemd/system/hushwire.service").exists();
     ["/usr", "/usr/local"].into_iter().any(has_unit)
@@ -126,7 +128,8 @@ impl Unit {
         units.filter(|unit| unit.name != self.name).collect()
     }
 
-    /// Returns true if a key file differs from the copy that the running service has. `pid` is its process id.
+    /// Returns true if a key file differs from the copy that the running service has. `pid` is its
+    /// process id.
     pub(crate) fn has_new_key(&self, pid: u32) -> bool {
         // Read the credentials through the service's own root. For `systemctl reload`, systemd
         // creates fresh copies that only the reload command sees.

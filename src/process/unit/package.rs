@@ -25,7 +25,8 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Tells the operator of a change, or of a problem that does not stop the script.
 pub(crate) type Warn = fn(&dyn Display);
 
-/// Migrates the directories of older versions, warns of their containers, and updates the scripts of attached services.
+/// Migrates the directories of older versions, warns of their containers, and updates the scripts
+/// of attached services.
 pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
     if let Err(error) = hooks::leave_private_directories() {
         warn(&error);
@@ -60,14 +61,16 @@ fn warn_of_earlier_containers(warn: Warn) {
     }
 }
 
-/// Returns the value of `--config` in the command of a service. A service that cannot be loaded has none.
+/// Returns the value of `--config` in the command of a service. A service that cannot be loaded has
+/// none.
 pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
     let service = Service::load(unit);
     let words = service.iter().flat_map(Service::command).flat_map(|word| word.splitn(2, '='));
     words.skip_while(|word| *word != "--config").nth(1).map(PathBuf::from)
 }
 
-/// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed anything.
+/// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed
+/// anything.
 pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     let mut plan = Plan::new();
     let networks = docker_networks(&mut plan.obstacles, warn)
@@ -180,7 +183,8 @@ pub(crate) fn pre_downgrade(config: &Path, warn: Warn, out: &mut dyn Write) -> i
     Ok(())
 }
 
-/// Starts the containers that failed while the network driver did not respond. Docker does not retry.
+/// Starts the containers that failed while the network driver did not respond. Docker does not
+/// retry.
 pub(crate) fn start_containers(warn: Warn) -> io::Result<()> {
     if !docker::is_running() {
         return Ok(());

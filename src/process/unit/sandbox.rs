@@ -1,6 +1,7 @@
 //! Finds the files that the systemd service cannot read, because of its sandbox or its user.
 //!
-//! `check` runs as root outside the sandbox, so the service may be unable to read a file that `check` can.
+//! `check` runs as root outside the sandbox, so the service may be unable to read a file that
+//! `check` can.
 
 use std::path::{Path, PathBuf};
 
@@ -112,7 +113,8 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
     paths.iter().map(|path| path.trim_start_matches(['-', '+']).to_owned()).collect()
 }
 
-/// Returns the reason if the mode of a file, or of a directory above it, denies access to the service's user.
+/// Returns the reason if the mode of a file, or of a directory above it, denies access to the
+/// service's user.
 ///
 /// An obstacle makes `check` fail, so access counts as allowed if it cannot be tested. Only root
 /// can test it.

@@ -1,4 +1,5 @@
-//! Hands buffered gossip from a worker to its successor, so that a reload, restart or crash during an outage loses none.
+//! Hands buffered gossip from a worker to its successor, so that a reload, restart or crash during
+//! an outage loses none.
 //!
 //! The gossip is stored in the endpoint cache's memory file, after the endpoints. The parent and
 //! the service manager hold that file too, and the kernel may swap it out. So the gossip is

@@ -1,7 +1,8 @@
-//! The worker: reads the keys, carries packets, and serves clients and Docker. It has no capabilities, and asks its
-//! parent to change the machine.
+//! The worker: reads the keys, carries packets, and serves clients and Docker. It has no
+//! capabilities, and asks its parent to change the machine.
 //!
-//! [`Worker`] only routes events: to the [`Underlay`], the [`Monitor`] and the [`Servers`], which own the state.
+//! [`Worker`] only routes events: to the [`Underlay`], the [`Monitor`] and the [`Servers`], which
+//! own the state.
 
 mod handover;
 mod monitor;
@@ -111,7 +112,8 @@ struct Worker {
 }
 
 impl Worker {
-    /// Reads the configuration and keys, and waits for the sockets; `None` if the parent stops the worker first.
+    /// Reads the configuration and keys, and waits for the sockets; `None` if the parent stops the
+    /// worker first.
     async fn start(
         link: Link,
         environment: &Environment,
@@ -445,7 +447,8 @@ impl Worker {
         let _ = client.send(reply.into());
     }
 
-    /// Returns the state of the device for `wg show`, plus the fields that `doctor` and `wait` need.
+    /// Returns the state of the device for `wg show`, plus the fields that `doctor` and `wait`
+    /// need.
     async fn get(&self) -> Result<Reply, Ended> {
         let read =
             |it: &mut Device, now| (it.snapshot(now), it.label(), it.second_preshared_keys());

@@ -33,7 +33,8 @@ use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 const MAX_UNKNOWN_KEYS: usize = 100;
 /// The maximum size of a response with outages. It fits into one packet at the usual MTUs.
 const MAX_OUTAGES_LEN: usize = 1000;
-/// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the machines in turn.
+/// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the
+/// machines in turn.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
 const NO_ROUTE: &str = "this machine has no route to any peer: waiting for its network";
 
@@ -207,7 +208,8 @@ impl Monitor {
         }
     }
 
-    /// Returns the reason of the highest precedence why gossip with a peer fails; `None` if it passes.
+    /// Returns the reason of the highest precedence why gossip with a peer fails; `None` if it
+    /// passes.
     fn strongest_evidence(&self, config: &Config, state: &State, peer: &Peer) -> Option<Evidence> {
         let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
         let mut found = Vec::new();
@@ -366,7 +368,8 @@ impl Monitor {
         })
     }
 
-    /// Returns a future that collects each machine's outages between two Unix times, this machine first.
+    /// Returns a future that collects each machine's outages between two Unix times, this machine
+    /// first.
     pub(super) async fn query_outages(
         &self,
         config: &Config,
@@ -427,7 +430,8 @@ impl Monitor {
         self.queries.receive(peer, origin, text);
     }
 
-    /// Returns the response to a peer's request; `None` for an unknown request, or if nothing fits into `max_len`.
+    /// Returns the response to a peer's request; `None` for an unknown request, or if nothing fits
+    /// into `max_len`.
     pub(super) async fn respond(
         &self,
         config: &Config,
@@ -446,7 +450,8 @@ impl Monitor {
         }
     }
 
-    /// Returns this machine's outages between two Unix times, each with the current key of its peer.
+    /// Returns this machine's outages between two Unix times, each with the current key of its
+    /// peer.
     fn outages(&self, config: &Config, from: u64, to: u64) -> Option<Record> {
         let mut record = self.outage_log.as_ref()?.between(from, to)?;
         // Look up each peer's current key by its name, because other machines no longer know a key
@@ -459,7 +464,8 @@ impl Monitor {
         Some(record)
     }
 
-    /// Returns the key by which other machines know this one. During a key rotation, that is the first of two.
+    /// Returns the key by which other machines know this one. During a key rotation, that is the
+    /// first of two.
     async fn own_key(&self, config: &Config) -> Result<Option<PublicKey>, Ended> {
         match config.interface.public_key {
             Some(key) => Ok(Some(key)),

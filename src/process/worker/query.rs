@@ -65,7 +65,8 @@ impl QueryRunner {
         Self { received: sender, fanout: Arc::new(Mutex::new(fanout)) }
     }
 
-    /// Passes a response to the running query. `origin` is its author, if the peer has only relayed it.
+    /// Passes a response to the running query. `origin` is its author, if the peer has only relayed
+    /// it.
     pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
         let response = Response { value, relay: origin.map(|_| peer) };
         // Drop the response if the queue is full, which happens only while no query is reading it.

@@ -179,7 +179,8 @@ impl Servers {
         let _ = timeout(REPLY_TIMEOUT, all_sent).await;
     }
 
-    /// Responds to Docker, or first asks the parent to move the interface. `attached` is the container that has it.
+    /// Responds to Docker, or first asks the parent to move the interface. `attached` is the
+    /// container that has it.
     pub(super) fn handle_docker(
         &mut self,
         driver::Call { request, reply }: driver::Call,
@@ -207,7 +208,8 @@ impl Servers {
             // The socket is full, because the parent is not reading. Drop the request, which sends
             // its client an error.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            // If the parent has exited, the request stays open until this process exits too. Then the client retries.
+            // If the parent has exited, the request stays open until this process exits too. Then
+            // the client retries.
             _ => self.pending = Some(request),
         }
     }

@@ -1,7 +1,7 @@
 //! The changes of `wg set`, which last until the next reload or restart.
 //!
-//! The worker accepts what it can change without privileges. A new peer or address needs a route and a firewall rule,
-//! which only the configuration can add.
+//! The worker accepts what it can change without privileges. A new peer or address needs a route
+//! and a firewall rule, which only the configuration can add.
 //!
 //! A memory file holds the changes for the worker that replaces this one after a crash. The parent
 //! keeps the file until the configuration is reloaded, but never reads it, because it may contain
@@ -38,8 +38,8 @@ impl Settings {
     pub(super) fn new(file: File) -> Self {
         let mut settings = Self { file, changes: Vec::new(), removed: Vec::new() };
         let mut bytes = Zeroizing::new(vec![0; settings.length()]);
-        // The file offset is shared between processes, so leave it unchanged. Before the first change, the file is
-        // empty and does not parse.
+        // The file offset is shared between processes, so leave it unchanged. Before the first
+        // change, the file is empty and does not parse.
         if settings.file.read_exact_at(&mut bytes, 0).is_ok()
             && let Ok(text) = str::from_utf8(&bytes)
             && let Ok(Request::Set(changes)) = parse_request(text, |_| None)

@@ -45,7 +45,8 @@ fn build(files: &Files) -> Result<Landlock, Refusal> {
         rules = allow(rules, directory, read | AccessFs::RemoveFile)?;
     }
     rules = allow(rules, Path::new("/dev/null"), AccessFs::ReadFile | AccessFs::WriteFile)?;
-    // The static binary does not find the C library's getrandom() by name, and reads these files instead.
+    // The static binary does not find the C library's getrandom() by name, and reads these files
+    // instead.
     for source in ["/dev/urandom", "/dev/random"] {
         rules = allow(rules, Path::new(source), AccessFs::ReadFile.into())?;
     }
@@ -72,7 +73,8 @@ pub(super) fn restrict_writing() -> io::Result<()> {
     restrict().map_err(io::Error::other)
 }
 
-/// Prevents the calling thread, and what it starts later, from reading the files at or below some paths.
+/// Prevents the calling thread, and what it starts later, from reading the files at or below some
+/// paths.
 ///
 /// Landlock has only allow rules, and NSS modules may read files anywhere. So in each ancestor
 /// directory of a hidden path, this allows all entries that do not lead to a hidden path.
@@ -105,8 +107,8 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
     restrict().map_err(io::Error::other)
 }
 
-/// Restricts the calling thread, and what it starts later, to the Unix sockets at or below some paths. Linux can do this
-/// since 7.1, and deny abstract sockets since 6.12.
+/// Restricts the calling thread, and what it starts later, to the Unix sockets at or below some
+/// paths. Linux can do this since 7.1, and deny abstract sockets since 6.12.
 ///
 /// # Errors
 ///

@@ -70,7 +70,8 @@ const fn argument(index: u32) -> Word {
     Word(16 + 8 * index)
 }
 
-/// Restricts the calling thread, and the threads and processes that it starts. Returns false if the kernel has no filters.
+/// Restricts the calling thread, and the threads and processes that it starts. Returns false if the
+/// kernel has no filters.
 ///
 /// With `is_isolated`, the process can also neither run a program nor reach a Unix socket.
 ///
@@ -84,7 +85,8 @@ pub(super) fn restrict(is_isolated: bool) -> io::Result<bool> {
     install(compile(&rules, None))
 }
 
-/// Like [`restrict`], but allows only [`COMPUTING`], reading standard input and writing standard output.
+/// Like [`restrict`], but allows only [`COMPUTING`], reading standard input and writing standard
+/// output.
 pub(super) fn restrict_to_standard_streams() -> io::Result<bool> {
     let streams = [(libc::SYS_read, 0), (libc::SYS_write, 1)];
     let rules = streams.map(|(call, stream)| (call, vec![Condition::IsNot(argument(0), stream)]));

@@ -1,8 +1,8 @@
 //! Marks the resolver, so that the control socket, which reveals the private key, can refuse it.
 //!
-//! The resolver runs as the worker's user, and needs Unix sockets for nscd, Avahi and systemd-resolved. The mark is a hard
-//! `RLIMIT_LOCKS` of 0: Linux does not enforce that limit, children inherit it, and no process without a capability can
-//! raise it again.
+//! The resolver runs as the worker's user, and needs Unix sockets for nscd, Avahi and
+//! systemd-resolved. The mark is a hard `RLIMIT_LOCKS` of 0: Linux does not enforce that limit,
+//! children inherit it, and no process without a capability can raise it again.
 
 use std::io;
 
@@ -22,7 +22,8 @@ pub(super) fn mark() -> rustix::io::Result<()> {
 pub(crate) fn is_untrusted(pid: i32) -> bool {
     let hard_limit = |pid| -> io::Result<libc::rlim_t> {
         let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-        // SAFETY: the kernel writes one `rlimit`, which lives through the call, and reads none from a null pointer.
+        // SAFETY: the kernel writes one `rlimit`, which lives through the call, and reads none from
+        // a null pointer.
         checked(unsafe {
             libc::prlimit(pid, libc::RLIMIT_LOCKS, std::ptr::null(), &raw mut limit)
         })?;

@@ -1,7 +1,7 @@
 //! Takes over sockets that an earlier process has bound, with the datagrams queued in them.
 //!
-//! Family, type, protocol, port and network namespace must be those that [`Udp::bind`] would give; all other
-//! options are set again.
+//! Family, type, protocol, port and network namespace must be those that [`Udp::bind`] would give;
+//! all other options are set again.
 
 use std::io;
 use std::net::UdpSocket;
@@ -17,7 +17,8 @@ impl Udp {
     ///
     /// # Errors
     ///
-    /// Fails if a socket is unsuitable (`InvalidInput`), or with an error of [`Udp::bind`]. All sockets are closed then.
+    /// Fails if a socket is unsuitable (`InvalidInput`), or with an error of [`Udp::bind`]. All
+    /// sockets are closed then.
     pub fn adopt(sockets: Vec<OwnedFd>, port: u16, fwmark: u32) -> io::Result<Self> {
         let mut found = [None, None];
         for socket in sockets {

@@ -55,8 +55,8 @@ impl<'a> Received<'a> {
     }
 }
 
-/// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None` if there is none, or if it
-/// was longer than the buffer.
+/// Receives a datagram, or several of one sender that the kernel has coalesced. Returns `None` if
+/// there is none, or if it was longer than the buffer.
 pub(super) fn receive<'a>(
     socket: BorrowedFd<'_>,
     buffer: &'a mut [u8],
@@ -71,8 +71,8 @@ pub(super) fn receive<'a>(
     message.msg_iovlen = 1;
     message.msg_control = (&raw mut control).cast();
     message.msg_controllen = Control::LEN as _;
-    // SAFETY: the pointers in `message` were made above from buffers that outlive the call, do not overlap, and have the
-    // given lengths.
+    // SAFETY: the pointers in `message` were made above from buffers that outlive the call, do not
+    // overlap, and have the given lengths.
     let received =
         checked(unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, libc::MSG_DONTWAIT) });
     let length = match received {

@@ -1,7 +1,8 @@
 //! The ingress probe: tests whether a connection from the tunnel reaches the local gossip port.
 //!
-//! The device writes a SYN to the TUN on behalf of a peer. Any host responds to that, so three consecutive probes without a
-//! response indicate a firewall. The response never leaves the host, and Alertmanager never sees the connection.
+//! The device writes a SYN to the TUN on behalf of a peer. Any host responds to that, so three
+//! consecutive probes without a response indicate a firewall. The response never leaves the host,
+//! and Alertmanager never sees the connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -21,7 +22,8 @@ const LOSS_THRESHOLD: u32 = 3;
 /// The source ports of the probes. They are Linux's ephemeral ports, because a firewall may admit
 /// no others.
 const SOURCE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
-/// The length of the TUN's queue. After this many packets, it may have overflowed and dropped a response.
+/// The length of the TUN's queue. After this many packets, it may have overflowed and dropped a
+/// response.
 const TUN_QUEUE_LEN: usize = 500;
 
 /// The state of Alertmanager's gossip port, as a connection from the tunnel finds it.

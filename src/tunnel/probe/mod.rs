@@ -1,8 +1,10 @@
-//! Detects host firewalls that drop gossip on either side of the tunnel. It never decides whether a peer is up.
+//! Detects host firewalls that drop gossip on either side of the tunnel. It never decides whether a
+//! peer is up.
 //!
 //! - `syn_tracker.rs` watches Alertmanager's own connections for SYNs that get no response.
 //! - `ingress.rs` injects a SYN to the local gossip port, as if a peer had sent it.
-//! - The egress probe is a datagram that the worker sends to a peer's gossip port. It must reach the TUN.
+//! - The egress probe is a datagram that the worker sends to a peer's gossip port. It must reach
+//!   the TUN.
 
 mod ingress;
 mod syn_tracker;
@@ -22,7 +24,8 @@ use crate::net::ip::Headers;
 use crate::net::offload::Joiner;
 use crate::net::tcp::{ACK, RST, SYN, Segment};
 
-/// Consecutive lost egress probes that indicate a firewall. A single one may be lost for another reason.
+/// Consecutive lost egress probes that indicate a firewall. A single one may be lost for another
+/// reason.
 const EGRESS_LOSS_THRESHOLD: u32 = 3;
 
 /// The firewall probes of a device.
@@ -154,7 +157,8 @@ impl Probes {
         }
     }
 
-    /// Returns true if the next ingress probe helps to decide whether there is a firewall, or a listener.
+    /// Returns true if the next ingress probe helps to decide whether there is a firewall, or a
+    /// listener.
     pub(super) fn is_undecided(&self) -> bool {
         self.peers.values().any(|peer| peer.ingress.is_undecided())
     }
@@ -164,7 +168,8 @@ impl Probes {
         self.round.tun_packet_read();
     }
 
-    /// Consumes a packet from the TUN if it responds to an ingress probe. Returns false for any other.
+    /// Consumes a packet from the TUN if it responds to an ingress probe. Returns false for any
+    /// other.
     pub(super) fn intercept_ingress(
         &mut self,
         id: PeerId,
@@ -212,7 +217,8 @@ impl Probes {
         }
     }
 
-    /// Consumes a gossip datagram from the TUN if it is an egress probe. Returns false for any other.
+    /// Consumes a gossip datagram from the TUN if it is an egress probe. Returns false for any
+    /// other.
     pub(super) fn intercept_egress(&mut self, id: PeerId, headers: &Headers) -> bool {
         let is_probe =
             headers.ports.is_some_and(|(from, _)| self.egress_ports.contains(&Some(from)));
@@ -254,7 +260,8 @@ impl Probes {
 }
 
 impl PeerProbes {
-    /// Returns the result of the ingress probe, unless an egress firewall may have dropped the responses.
+    /// Returns the result of the ingress probe, unless an egress firewall may have dropped the
+    /// responses.
     fn gossip_port(&self) -> GossipPort {
         match self.ingress.result() {
             GossipPort::Dropped if self.lost_egress > 0 => GossipPort::Unknown,

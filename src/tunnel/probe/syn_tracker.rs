@@ -1,7 +1,8 @@
-//! Tracks new connections to the gossip port, which reveal a host firewall that drops what the overlay carries.
+//! Tracks new connections to the gossip port, which reveal a host firewall that drops what the
+//! overlay carries.
 //!
-//! A SYN always gets a response: SYN-ACK, or RST if no process listens. A default-deny firewall sends none. UDP gossip cannot
-//! show that, because a stateful firewall remembers earlier flows.
+//! A SYN always gets a response: SYN-ACK, or RST if no process listens. A default-deny firewall
+//! sends none. UDP gossip cannot show that, because a stateful firewall remembers earlier flows.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ pub(super) const LOSS_TTL: Duration = Duration::from_secs(150);
 /// Lost SYNs that indicate a firewall. A single one may be lost for another reason.
 const LOSS_THRESHOLD: u32 = 3;
 
-/// ICMP's "destination unreachable", and its code for "fragmentation needed", which no firewall sends.
+/// ICMP's "destination unreachable", and its code for "fragmentation needed", which no firewall
+/// sends.
 const UNREACHABLE: u8 = 3;
 const TOO_LARGE: u8 = 4;
 /// The same type in ICMPv6, where "packet too big" is another type.

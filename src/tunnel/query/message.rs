@@ -1,9 +1,10 @@
 //! The wire format of queries: requests from one hushwire to another, and their responses.
 //!
-//! They are ICMP echo messages in the tunnel that only hushwire accepts. Every other host must discard them silently: in IPv4
-//! because of a wrong header checksum (RFC 1122 section 3.2.1.2), in IPv6 because of an unknown option that demands it
-//! (RFC 8200 section 4.2). Linux does so before its firewall counts them, so they are invisible on a peer that runs another
-//! WireGuard or an earlier version.
+//! They are ICMP echo messages in the tunnel that only hushwire accepts. Every other host must
+//! discard them silently: in IPv4 because of a wrong header checksum (RFC 1122 section 3.2.1.2), in
+//! IPv6 because of an unknown option that demands it (RFC 8200 section 4.2). Linux does so before
+//! its firewall counts them, so they are invisible on a peer that runs another WireGuard or an
+//! earlier version.
 
 use std::net::IpAddr;
 
@@ -25,7 +26,8 @@ const OVERHEAD: usize = 8 + 8 + 8 + 8 + 2;
 const HEADERS_V4: usize = 20;
 const HEADERS_V6: usize = 40 + 8;
 
-/// Eight bytes of hop-by-hop options. Bits 01 at the beginning of the experimental option 0x5e (RFC 4727) mean "discard".
+/// Eight bytes of hop-by-hop options. Bits 01 at the beginning of the experimental option 0x5e
+/// (RFC 4727) mean "discard".
 const DISCARD: [u8; 8] = [ICMPV6, 0, 0x5e, 4, 0, 0, 0, 0];
 
 /// A request or a response.
@@ -34,7 +36,8 @@ pub(in crate::tunnel) struct Message<'a> {
     pub(super) is_response: bool,
     /// The number that a request and its response share.
     pub(super) number: u64,
-    /// The [`key_prefix`] of the host to which the receiver forwards the request; 0 if it is for the receiver.
+    /// The [`key_prefix`] of the host to which the receiver forwards the request; 0 if it is for
+    /// the receiver.
     pub(super) about: u64,
     pub(super) payload: &'a [u8],
 }

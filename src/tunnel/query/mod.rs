@@ -1,7 +1,8 @@
-//! Queries between peers: which requests are answered, forwarded or ignored. `message.rs` has the wire format.
+//! Queries between peers: which requests are answered, forwarded or ignored. `message.rs` has the
+//! wire format.
 //!
-//! A request gets at most one response, which is no longer than the request. A forwarded request is no longer than the
-//! original. So nobody can use this host as an amplifier.
+//! A request gets at most one response, which is no longer than the request. A forwarded request is
+//! no longer than the original. So nobody can use this host as an amplifier.
 
 mod message;
 

@@ -21,7 +21,8 @@ use wire::{Wire, udp};
 const SIZES: [usize; 3] = [64, 512, 1433];
 /// Length of the IPv4 and UDP headers.
 const HEADERS: usize = 28;
-/// Number of packets that are sealed before the time for opening them is measured. They fit into a replay window.
+/// Number of packets that are sealed before the time for opening them is measured. They fit into a
+/// replay window.
 const BATCH: usize = 64;
 
 criterion_group!(benches, seal, open);

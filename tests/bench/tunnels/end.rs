@@ -1,6 +1,7 @@
 //! One end of a tunnel: the processes that serve wg0 on a machine.
 //!
-//! hushwire runs as in the quick start: with a filter, `strict` and TCP endpoints. The other programs are configured by `wg` and `ip`.
+//! hushwire runs as in the quick start: with a filter, `strict` and TCP endpoints. The other
+//! programs are configured by `wg` and `ip`.
 
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};

@@ -164,7 +164,8 @@ fn flows(count: u32, pace: &Pace) -> Samples {
     ]
 }
 
-/// Measures UDP with packets of this size, headers included. The largest gossip packet has 1,433 bytes.
+/// Measures UDP with packets of this size, headers included. The largest gossip packet has 1,433
+/// bytes.
 fn packets(bytes: u32, pace: &Pace) -> Samples {
     let link = Link::new();
     let tunnel = up(&link, Implementation::Hushwire);

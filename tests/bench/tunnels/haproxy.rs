@@ -42,8 +42,8 @@ impl Haproxy {
                  listen stream\n bind {from}\n server next {to}\n"
             );
             std::fs::write(&file, text).expect("cannot write a file");
-            // HAProxy uses the default of its machine. Linux may not allow CUBIC as the default of a namespace, but
-            // always allows Reno. With such short round trips, both grow alike.
+            // HAProxy uses the default of its machine. Linux may not allow CUBIC as the default of
+            // a namespace, but always allows Reno. With such short round trips, both grow alike.
             machine.sysctl("net/ipv4/tcp_congestion_control", "reno");
             let process = machine.start("haproxy", &["-db", "-f", &file.display().to_string()]);
             wait_for("HAProxy to listen", seconds(10), || {

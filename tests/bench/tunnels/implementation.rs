@@ -19,7 +19,8 @@ pub(crate) enum Implementation {
     Boringtun,
     /// gotatun-cli from crates.io.
     Gotatun,
-    /// `hushwire up` as in the quick start: the static binary of the packages, or the one that `$HUSHWIRE` names.
+    /// `hushwire up` as in the quick start: the static binary of the packages, or the one that
+    /// `$HUSHWIRE` names.
     Hushwire,
 }
 

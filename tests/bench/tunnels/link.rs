@@ -43,8 +43,8 @@ enum Ends<'g> {
 }
 
 impl<'g> Tunnel<'g> {
-    /// Starts one end after the other, the right one first: an initiation to a closed port would be repeated only
-    /// after 5 s, and the bench would measure that.
+    /// Starts one end after the other, the right one first: an initiation to a closed port would be
+    /// repeated only after 5 s, and the bench would measure that.
     pub(crate) fn start(link: &'g Link, implementation: Implementation) -> Self {
         match implementation {
             Implementation::Veth => return Self { link, ends: Ends::Nothing },
@@ -91,7 +91,8 @@ impl<'g> Tunnel<'g> {
         }
     }
 
-    /// Runs a function; returns its result and the processor time that both ends used, if there are any.
+    /// Runs a function; returns its result and the processor time that both ends used, if there are
+    /// any.
     pub(crate) fn processor_time<T>(&self, run: impl FnOnce() -> T) -> (T, Option<Duration>) {
         let processes = self.processes();
         let used = || worked(processes.iter().copied());
@@ -100,8 +101,9 @@ impl<'g> Tunnel<'g> {
         (result, (!processes.is_empty()).then(|| used() - before))
     }
 
-    /// Runs a function; returns its result and how many percent of the bytes the queues of both ends have lost, if there
-    /// are any: the bytes left the interface of one end, and did not reach that of the other.
+    /// Runs a function; returns its result and how many percent of the bytes the queues of both
+    /// ends have lost, if there are any: the bytes left the interface of one end, and did not reach
+    /// that of the other.
     pub(crate) fn lost<T>(&self, run: impl FnOnce() -> T) -> (T, Option<f64>) {
         let before = self.interface_bytes();
         let result = run();

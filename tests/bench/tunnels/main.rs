@@ -1,4 +1,5 @@
-//! Compares `hushwire up` with wireguard-go, boringtun-cli, gotatun, and a veth pair without a tunnel.
+//! Compares `hushwire up` with wireguard-go, boringtun-cli, gotatun, and a veth pair without a
+//! tunnel.
 //!
 //! ```text
 //!          left                                              right
@@ -17,9 +18,10 @@
 //! - [`measures`]: the comparison; [`growth`]: curves of hushwire alone
 //! - [`results`]: samples and medians; [`table`] and [`picture`]: their presentation
 //!
-//! In each round, every measure runs for all programs before the next measure begins, so that other load on the machine
-//! affects all alike. The order changes each round. Each measure gets new machines, because hushwire's firewall outlives it.
-//! `scripts/bench.sh` builds and starts everything. No result is asserted.
+//! In each round, every measure runs for all programs before the next measure begins, so that other
+//! load on the machine affects all alike. The order changes each round. Each measure gets new
+//! machines, because hushwire's firewall outlives it. `scripts/bench.sh` builds and starts
+//! everything. No result is asserted.
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock and the environment")]
 
 mod arguments;

@@ -1,5 +1,6 @@
-//! The measures of the comparison. Each starts a tunnel, sends traffic through it, and returns samples by metric.
-//! Metrics that do not apply are left out: the veth pair uses no processor time of its own.
+//! The measures of the comparison. Each starts a tunnel, sends traffic through it, and returns
+//! samples by metric. Metrics that do not apply are left out: the veth pair uses no processor time
+//! of its own.
 
 use std::sync::atomic::AtomicBool;
 use std::thread;
@@ -144,8 +145,8 @@ fn tcp4(implementation: Implementation, pace: &Pace) -> Samples {
     transfers(implementation, &[Direction::LeftToRight], 4, pace, names)
 }
 
-/// Transfers data by TCP in each direction in turn. The names are those of throughput, CPU time, retransmissions
-/// and bytes lost by the tunnel.
+/// Transfers data by TCP in each direction in turn. The names are those of throughput, CPU time,
+/// retransmissions and bytes lost by the tunnel.
 fn transfers(
     implementation: Implementation,
     directions: &[Direction],
@@ -210,7 +211,8 @@ fn pings(implementation: Implementation, pace: &Pace) -> Samples {
     ]
 }
 
-/// Measures the time from the start of the programs to the first answer, including their configuration.
+/// Measures the time from the start of the programs to the first answer, including their
+/// configuration.
 fn start(implementation: Implementation, _: &Pace) -> Samples {
     let never = AtomicBool::new(false);
     let one = || {
@@ -228,8 +230,8 @@ fn start(implementation: Implementation, _: &Pace) -> Samples {
     vec![("start_ms", times[1])]
 }
 
-/// Kills and restarts the right end, and measures the time until the left one has an answer. Without an answer, the
-/// result is the time limit.
+/// Kills and restarts the right end, and measures the time until the left one has an answer.
+/// Without an answer, the result is the time limit.
 fn recovery(implementation: Implementation, pace: &Pace) -> Samples {
     let limit = pace.recovery_limit;
     let one = |both_send: bool| {

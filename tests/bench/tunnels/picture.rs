@@ -1,6 +1,7 @@
 //! Draws the picture with gnuplot: bars for the comparison, and curves of hushwire.
 //!
-//! It must be readable on white and dark pages, so it has no background, and colours that both show.
+//! It must be readable on white and dark pages, so it has no background, and colours that both
+//! show.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

@@ -1,5 +1,5 @@
-//! The traffic between the machines. Threads of the bench use sockets inside the machines, because other programs would
-//! add their own load.
+//! The traffic between the machines. Threads of the bench use sockets inside the machines, because
+//! other programs would add their own load.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -157,17 +157,20 @@ fn address(ip: &str) -> SocketAddr {
     format!("{ip}:{PORT}").parse().expect("an address")
 }
 
-/// Stand-ins for two Alertmanagers. Without a listener on its gossip port, a hushwire with `strict` polls for one.
+/// Stand-ins for two Alertmanagers. Without a listener on its gossip port, a hushwire with `strict`
+/// polls for one.
 pub(crate) struct Members([(UdpSocket, TcpListener); 2]);
 
 impl Members {
-    /// Opens the gossip port of two machines on their overlay addresses, and waits until the tunnels are at rest.
+    /// Opens the gossip port of two machines on their overlay addresses, and waits until the
+    /// tunnels are at rest.
     pub(crate) fn start(ends: [(&Machine, &str); 2]) -> Self {
         let sockets = ends.map(|(machine, own)| {
             let own = address(own).to_string();
             (machine.udp(&own).expect("cannot bind"), machine.listen(&own).expect("cannot bind"))
         });
-        // The veth pair gets its IPv6 addresses after 2 s, and hushwire scans for conflicts 2 s after such a change.
+        // The veth pair gets its IPv6 addresses after 2 s, and hushwire scans for conflicts 2 s
+        // after such a change.
         thread::sleep(millis(5000));
         Self(sockets)
     }
@@ -231,8 +234,9 @@ impl EchoClient {
         Self { socket, to: address(to), start: Instant::now() }
     }
 
-    /// Sends requests until one of them is answered, and returns the time of the answer. `None` after `limit`, or when
-    /// `over` is set. Repeats requests that the kernel refuses because there is no route yet.
+    /// Sends requests until one of them is answered, and returns the time of the answer. `None`
+    /// after `limit`, or when `over` is set. Repeats requests that the kernel refuses because there
+    /// is no route yet.
     pub(crate) fn request(&self, limit: Duration, over: &AtomicBool) -> Option<Instant> {
         let first = Instant::now();
         let mut buffer = [0; 64];

@@ -1,4 +1,5 @@
-//! Shared by the fuzz targets: input read as a script, the devices in memory, and a directory for files.
+//! Shared by the fuzz targets: input read as a script, the devices in memory, and a directory for
+//! files.
 //!
 //! Each target states at its top what must hold, and asserts it.
 
@@ -14,7 +15,8 @@ use hushwire::tunnel::{DropReason, Drops, PublicKey, Snapshot};
 #[path = "../../support/wire.rs"]
 pub mod wire;
 
-/// An input that is read from its beginning. Behind its end are zeros, so that every input is a complete script.
+/// An input that is read from its beginning. Behind its end are zeros, so that every input is a
+/// complete script.
 pub struct Script<'i>(&'i [u8]);
 
 impl<'i> Script<'i> {
@@ -45,8 +47,8 @@ impl<'i> Script<'i> {
     }
 }
 
-/// Writes a valid mac1 into a handshake message (section 5.4.4 of the WireGuard paper). Everybody who knows the
-/// receiver's public key can do that. Other messages stay as they are.
+/// Writes a valid mac1 into a handshake message (section 5.4.4 of the WireGuard paper). Everybody
+/// who knows the receiver's public key can do that. Other messages stay as they are.
 pub fn sign(message: &mut [u8], receiver: &PublicKey) {
     let at = match (message.first(), message.len()) {
         (Some(1), 148) => 116,

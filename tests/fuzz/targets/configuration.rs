@@ -1,7 +1,8 @@
 //! Configuration files: any bytes, beside key files as `hushwire init` makes them.
 //!
-//! Every error has a place inside the text or names a missing key. No error shows a key or a control character. A valid
-//! configuration is in the allowed ranges, and the parent, which has no keys, parses it to the same result as its worker.
+//! Every error has a place inside the text or names a missing key. No error shows a key or a
+//! control character. A valid configuration is in the allowed ranges, and the parent, which has no
+//! keys, parses it to the same result as its worker.
 #![no_main]
 
 use std::cell::RefCell;
@@ -41,7 +42,8 @@ fn check(directory: &Directory, bytes: &[u8]) {
         Ok((config, keys)) => {
             check_config(&config, &keys);
             let for_all = parse_for_all(&text, &path).expect("it has no errors");
-            // Only the worker knows which block is ours, and warns of what other machines lack for it.
+            // Only the worker knows which block is ours, and warns of what other machines lack for
+            // it.
             let of_parent = for_all.for_block(config.interface.block);
             let warnings = config.warnings.clone();
             assert!(of_parent.warnings.iter().all(|warning| warnings.contains(warning)));

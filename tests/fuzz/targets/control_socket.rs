@@ -1,7 +1,7 @@
 //! Text to the control socket: any bytes, in two pieces, through a real socket.
 //!
-//! The answers do not depend on the pieces, and are those of the parser for the same lines. A new device that gets the
-//! answer to `get` as settings answers the same.
+//! The answers do not depend on the pieces, and are those of the parser for the same lines. A new
+//! device that gets the answer to `get` as settings answers the same.
 #![no_main]
 
 use std::cell::RefCell;
@@ -162,7 +162,8 @@ impl Server {
             let (mut answers, mut requests) = stream.into_split();
             let client = async {
                 for piece in [first, second] {
-                    // An error means that the server has closed the connection. Its answers show why.
+                    // An error means that the server has closed the connection. Its answers show
+                    // why.
                     let _ = requests.write_all(piece).await;
                     for _ in 0..4 {
                         tokio::task::yield_now().await;

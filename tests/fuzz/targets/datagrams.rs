@@ -1,9 +1,10 @@
-//! Datagrams to two devices with a session. A script controls the path and its attackers, which deliver, lose, reorder,
-//! replay, reflect, change and forge datagrams.
+//! Datagrams to two devices with a session. A script controls the path and its attackers, which
+//! deliver, lose, reorder, replay, reflect, change and forge datagrams.
 //!
-//! A packet arrives unchanged and at most once. Gossip that may have been lost arrives up to seven times: it is resent
-//! after three outages, twice each time. A forged datagram delivers nothing. Every datagram is delivered, answered, received
-//! or counted as one drop. After any script, the devices can exchange packets again over a good path.
+//! A packet arrives unchanged and at most once. Gossip that may have been lost arrives up to seven
+//! times: it is resent after three outages, twice each time. A forged datagram delivers nothing.
+//! Every datagram is delivered, answered, received or counted as one drop. After any script, the
+//! devices can exchange packets again over a good path.
 #![no_main]
 
 use std::collections::{HashMap, HashSet};
@@ -25,8 +26,8 @@ const WAITS: [u64; 16] = [
     1, 19, 21, 249, 251, 501, 1000, 4999, 5334, 9999, 15_400, 30_001, 89_999, 120_001, 179_999,
     600_000,
 ];
-/// Virtual seconds within which packets must pass over a good path. The device detects a silent peer after 15 s, and then
-/// tries each of its addresses.
+/// Virtual seconds within which packets must pass over a good path. The device detects a silent
+/// peer after 15 s, and then tries each of its addresses.
 const HEALED_AFTER: usize = 60;
 
 fuzz_target!(|input: &[u8]| {

@@ -1,6 +1,7 @@
 //! The response of a DNS server.
 //!
-//! The parser neither panics nor hangs, rejects another query's id, and returns only addresses that are in the response.
+//! The parser neither panics nor hangs, rejects another query's id, and returns only addresses that
+//! are in the response.
 #![no_main]
 
 use std::net::IpAddr;

@@ -1,8 +1,10 @@
-//! Large packets: any virtio header with any packet to be cut, and any batch of packets to be joined.
+//! Large packets: any virtio header with any packet to be cut, and any batch of packets to be
+//! joined.
 //!
-//! Segments contain the payload of the large packet in order, with correct lengths and IPv4 checksums. Each packet of a
-//! batch is written once and in order, and unchanged if it is not joined. Joined packets can be cut into the same packets,
-//! except for unverified checksums and identifications.
+//! Segments contain the payload of the large packet in order, with correct lengths and IPv4
+//! checksums. Each packet of a batch is written once and in order, and unchanged if it is not
+//! joined. Joined packets can be cut into the same packets, except for unverified checksums and
+//! identifications.
 #![no_main]
 
 use hushwire::net::ip::Headers;
@@ -139,7 +141,8 @@ fn continue_from(packet: &mut [u8]) {
     }
 }
 
-/// Returns a packet of any length that starts with bytes of the script. Its length fields may be correct.
+/// Returns a packet of any length that starts with bytes of the script. Its length fields may be
+/// correct.
 fn next_packet(script: &mut Script<'_>) -> Vec<u8> {
     let (form, len, given) = (script.byte(), script.word(), script.byte());
     let mut packet = script.bytes(given.into()).to_vec();

@@ -1,7 +1,8 @@
 //! Packets from the TUN: any bytes, any length, several MTUs, with and without gossip.
 //!
-//! A valid packet with a route is sealed once, padded to 16 bytes or up to the MTU, and opened by the other device to the
-//! same bytes. Any other packet is counted as one drop. After a silence, only gossip is resent, and once.
+//! A valid packet with a route is sealed once, padded to 16 bytes or up to the MTU, and opened by
+//! the other device to the same bytes. Any other packet is counted as one drop. After a silence,
+//! only gossip is resent, and once.
 #![no_main]
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -87,7 +88,8 @@ fn send_again(wire: &mut Wire, gossip: bool, mut opened: Vec<Vec<u8>>) {
     }
 }
 
-/// Returns two devices with a session. With `everything`, they are each other's peer for all addresses.
+/// Returns two devices with a session. With `everything`, they are each other's peer for all
+/// addresses.
 fn connected(gossip: bool, everything: bool) -> Wire {
     let mut wire = Wire::with(gossip.then(wire::gossip));
     wire.b.add_peer(wire.now, &wire.a, false);
@@ -102,8 +104,8 @@ fn connected(gossip: bool, everything: bool) -> Wire {
     wire
 }
 
-/// Returns a packet of any size that repeats some bytes of the script. Its length field may be correct, with extra or
-/// missing bytes at the end.
+/// Returns a packet of any size that repeats some bytes of the script. Its length field may be
+/// correct, with extra or missing bytes at the end.
 fn next_packet(script: &mut Script<'_>) -> Vec<u8> {
     let form = script.byte();
     let length = usize::from(if form & 1 == 0 { script.byte().into() } else { script.word() });
@@ -134,7 +136,8 @@ fn put_length(packet: &mut [u8]) {
     }
 }
 
-/// Returns source, destination and length of a valid packet, after RFC 791 and RFC 8200 and without hushwire's parser.
+/// Returns source, destination and length of a valid packet, after RFC 791 and RFC 8200 and without
+/// hushwire's parser.
 fn parse_complete(packet: &[u8]) -> Option<(IpAddr, IpAddr, usize)> {
     let word = |at: usize| usize::from(u16::from_be_bytes([packet[at], packet[at + 1]]));
     let v4 = |at: usize| Ipv4Addr::new(packet[at], packet[at + 1], packet[at + 2], packet[at + 3]);

@@ -1,7 +1,8 @@
 //! Questions and answers of a peer with a valid key: any bytes, in their form.
 //!
-//! None is written to the TUN. This machine sends no more bytes than it receives, and gets at most one answer to its own
-//! question. A report that it reads is plain text about known machines, and is read again as it was.
+//! None is written to the TUN. This machine sends no more bytes than it receives, and gets at most
+//! one answer to its own question. A report that it reads is plain text about known machines, and
+//! is read again as it was.
 #![no_main]
 
 use hushwire::health::wire::{Request, read_report, write_report};

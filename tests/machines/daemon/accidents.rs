@@ -1,12 +1,13 @@
-//! Accidents on a real machine: people and other programs change interfaces, addresses, routes and firewalls, and
-//! processes are killed. After each, gossip passes in both directions again, and none leaves unencrypted.
+//! Accidents on a real machine: people and other programs change interfaces, addresses, routes and
+//! firewalls, and processes are killed. After each, gossip passes in both directions again, and
+//! none leaves unencrypted.
 //!
 //! ```text
 //!     machine1 (the accident) ------ machine2
 //!     10.99.0.1 fd99::1        |     10.99.0.2 fd99::2
 //!                              |
-//!                      machine3 (the default route; it has machine2's overlay addresses and sends to those of
-//!                                machine1, without a key)
+//!                      machine3 (the default route; it has machine2's overlay addresses and
+//!                                sends to those of machine1, without a key)
 //! ```
 
 use std::fs::File;
@@ -67,8 +68,8 @@ impl Flow {
     }
 }
 
-/// Lets all machines gossip while the accident happens on machine1, and waits until gossip passes in both directions, in both
-/// families. No gossip may leave unencrypted.
+/// Lets all machines gossip while the accident happens on machine1, and waits until gossip passes
+/// in both directions, in both families. No gossip may leave unencrypted.
 #[track_caller]
 fn gossip_survives<'lab>(
     lab: &'lab Lab,
@@ -208,7 +209,8 @@ fn killed_worker_is_replaced() {
     gossip_survives(&lab, &identities, "worker killed", |_, tunnel| kill_worker(tunnel.process()));
 }
 
-/// The new worker needs the last endpoint of a peer behind NAT, or it must wait until the peer sends.
+/// The new worker needs the last endpoint of a peer behind NAT, or it must wait until the peer
+/// sends.
 #[test]
 fn killed_worker_finds_a_peer_behind_nat() {
     let lab = Lab::new(3);

@@ -1,4 +1,5 @@
-//! Other programs on the machine have a name, a port or an address that the configuration gives to hushwire.
+//! Other programs on the machine have a name, a port or an address that the configuration gives to
+//! hushwire.
 
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
@@ -64,7 +65,8 @@ fn interface_that_was_renamed_is_still_ours() {
     lab.machine(2).wait_for_echo(&overlay(1, Family::V4));
 }
 
-/// A route to the network of the other interface, or a firewall that closes it, would cut the machine off.
+/// A route to the network of the other interface, or a firewall that closes it, would cut the
+/// machine off.
 #[test]
 fn network_of_another_interface_is_left_to_it() {
     let lab = Lab::new(2);
@@ -132,7 +134,8 @@ fn interface_waits_for_a_name_that_another_program_has() {
     tunnel.wait_until_attached();
 }
 
-/// systemd starts hushwire again some seconds later. It starts Alertmanager without waiting, because the start has failed.
+/// systemd starts hushwire again some seconds later. It starts Alertmanager without waiting,
+/// because the start has failed.
 #[test]
 fn start_without_a_port_or_an_address_ends_and_the_next_one_finds_them() {
     let lab = Lab::new(1);
@@ -177,7 +180,8 @@ fn status_has_no_ipv6_address_where_ipv6_is_disabled() {
     lab.machine(1).wait_for_echo(&overlay(2, Family::V4));
 }
 
-/// A container host has hundreds of interfaces, and changes several times a second. A list of them has 500 KB.
+/// A container host has hundreds of interfaces, and changes several times a second. A list of them
+/// has 500 KB.
 #[test]
 fn changes_of_other_interfaces_do_not_make_the_parent_list_them_all() {
     let machine = crate::support::machine::Machine::new("machine1");

@@ -1,4 +1,5 @@
-//! The interface in the network namespace of a container that the configuration names. The test answers in place of Docker.
+//! The interface in the network namespace of a container that the configuration names. The test
+//! answers in place of Docker.
 //!
 //! `tests/containers/` has the same with Docker and podman.
 
@@ -201,7 +202,8 @@ fn commands_find_the_member_while_docker_is_silent() {
     assert!(doctor.contains("it listens on 10.99.0.1:9094"), "{doctor}");
 }
 
-/// The number of a process can get another owner, so a process that has ended is not looked for again.
+/// The number of a process can get another owner, so a process that has ended is not looked for
+/// again.
 #[test]
 fn interface_is_with_a_process_until_that_ends() {
     let lab = Lab::new(2);

@@ -1,4 +1,5 @@
-//! The last configuration that worked: when hushwire starts with it, and how it finds back to the file.
+//! The last configuration that worked: when hushwire starts with it, and how it finds back to the
+//! file.
 
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::tunnel::{Identity, Tunnel, shared_file};

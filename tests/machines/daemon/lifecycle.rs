@@ -158,8 +158,9 @@ fn status_and_wait_fail_if_hushwire_does_not_run() {
     }
 }
 
-/// Counts heap, stacks and written data after some traffic, which no other process shares. The rest of the resident
-/// memory is code, whose size depends on the build; tests/bench measures the sum for a release.
+/// Counts heap, stacks and written data after some traffic, which no other process shares. The rest
+/// of the resident memory is code, whose size depends on the build; tests/bench measures the sum
+/// for a release.
 #[test]
 fn private_memory_stays_under_4_mib_with_two_peers() {
     let lab = Lab::new(3);

@@ -5,8 +5,10 @@
 //! - [`reload`]: `hushwire reload` for every setting of the file
 //! - [`fallback`]: a start with the last configuration that worked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
-//! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container, with a [`fake_docker`]
-//! - [`conflicts`]: other programs have names, ports and addresses of the configuration; [`accidents`]: they change them
+//! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container,
+//!   with a [`fake_docker`]
+//! - [`conflicts`]: other programs have names, ports and addresses of the configuration;
+//!   [`accidents`]: they change them
 //! - [`rest`]: an idle hushwire sleeps, and events wake it
 //! - [`older`]: older kernels
 

@@ -1,4 +1,5 @@
-//! hushwire on older kernels: without Landlock it runs, and says so; without what it needs, it names that.
+//! hushwire on older kernels: without Landlock it runs, and says so; without what it needs, it
+//! names that.
 
 use hushwire::sys::sandbox::Landlock;
 

@@ -25,9 +25,11 @@ fn reload(machine: &Machine, config: &Path) -> (i32, String, String) {
     (output.status.code().expect("it ends by itself"), text(output.stdout), text(output.stderr))
 }
 
-/// Each setting: its section, a line that changes it, and a shell condition that holds only after the change.
+/// Each setting: its section, a line that changes it, and a shell condition that holds only after
+/// the change.
 ///
-/// `<KEY>` is a second public key, whose private key is in `other.key`. The block `[[peer]]` is that of machine2.
+/// `<KEY>` is a second public key, whose private key is in `other.key`. The block `[[peer]]` is
+/// that of machine2.
 const SETTINGS: [(&str, &str, &str); 23] = [
     ("[interface]", "name = 'hush1'", "ip link show hush1"),
     ("[interface]", "private_key_file = 'other.key'", "wg show hush0 public-key | grep -F <KEY>"),
@@ -120,7 +122,8 @@ fn files_around(section: &str, line: &str, identities: &[Identity]) -> [String; 
     }
 }
 
-/// Returns section and key of each setting in the manual. tests/guides/manual.rs checks that the loader has no others.
+/// Returns section and key of each setting in the manual. tests/guides/manual.rs checks that the
+/// loader has no others.
 fn documented_settings() -> BTreeSet<(&'static str, &'static str)> {
     let manual = include_str!("../../../config/man/hushwire.toml.5");
     let settings = manual.split("\n.SS ").skip(1).flat_map(|text| {
@@ -187,7 +190,8 @@ fn refused_reload_changes_nothing() {
     let is_successful = || tunnels[0].status().configuration.unwrap().reload_successful;
     assert!(!is_successful(), "the running hushwire must know of the errors");
 
-    // `hushwire reload` cannot check the port: the running hushwire reports that another process has it.
+    // `hushwire reload` cannot check the port: the running hushwire reports that another process
+    // has it.
     let _taken = machine.udp("0.0.0.0:51999").unwrap();
     tunnels[0].write_config(&shared_file("[interface]\nlisten_port = 51999", &identities));
     let (code, out, err) = reload(machine, &path);
@@ -324,7 +328,8 @@ fn refused_reload_leaves_the_firewall_mark() {
     let table = "table inet marks { counter marked {}; chain out { type filter hook output priority 0; \
                  meta mark 7 counter name marked; }; }";
     machine.run("nft", &[table]);
-    // hushwire finds out that this driver's socket is taken only after it has opened its own sockets.
+    // hushwire finds out that this driver's socket is taken only after it has opened its own
+    // sockets.
     machine.run("mkdir", &["-p", "/run/docker/plugins"]);
     let _other =
         machine.start("socat", &["UNIX-LISTEN:/run/docker/plugins/hushwire.sock,fork", "-"]);

@@ -1,4 +1,5 @@
-//! Beside an idle Alertmanager, hushwire wakes up for packets and events, and seldom to look for them.
+//! Beside an idle Alertmanager, hushwire wakes up for packets and events, and seldom to look for
+//! them.
 
 use std::fs;
 use std::thread::sleep;
@@ -49,7 +50,8 @@ fn wakeups(pid: u32) -> u64 {
     count.and_then(|count| count.trim().parse().ok()).expect("a number")
 }
 
-/// Returns when a check has ended that followed a long sleep. Without an event, the next one is 5 s away.
+/// Returns when a check has ended that followed a long sleep. Without an event, the next one is 5 s
+/// away.
 fn wait_for_rest(parent: u32) {
     wait_for("a parent at rest", seconds(60), || {
         let before = wakeups(parent);
@@ -149,7 +151,8 @@ mod timed {
         logs_at_once(&mut tunnel, "is not running", || drop(container));
     }
 
-    /// Causes an accident just after a periodic check, and expects a line in the log long before the next one.
+    /// Causes an accident just after a periodic check, and expects a line in the log long before
+    /// the next one.
     #[track_caller]
     fn logs_at_once<T>(tunnel: &mut Tunnel<'_>, line: &str, accident: impl FnOnce() -> T) {
         wait_for_rest(tunnel.process().id());

@@ -1,4 +1,5 @@
-//! hushwire under a service manager: messages, watchdog, and descriptors that are stored for the next start.
+//! hushwire under a service manager: messages, watchdog, and descriptors that are stored for the
+//! next start.
 //!
 //! ```text
 //!   machine1                        machine2
@@ -80,7 +81,8 @@ impl<'lab> Setup<'lab> {
         serde_json::from_str(&status).expect("a status")
     }
 
-    /// Reloads a file that must be refused for a reason. The worker that reads its keys gets a signal.
+    /// Reloads a file that must be refused for a reason. The worker that reads its keys gets a
+    /// signal.
     #[track_caller]
     fn assert_refused(&mut self, process: &Process, reason: &str, signal: Option<Signal>) {
         let (index, worker) = (self.index(), self.status().worker_pid.to_string());
@@ -390,7 +392,8 @@ mod timed {
             "a ping every 10 ms across a restart: {outward} lost from the machine that restarts, \
              {inward} towards it; it ended in {ending:?}"
         );
-        // The peer seals packets for the old session until the next handshake. Gossip is resent, pings are not.
+        // The peer seals packets for the old session until the next handshake. Gossip is resent,
+        // pings are not.
         assert!(outward <= 3 && inward <= 20, "pings lost: {outward}, {inward}");
 
         process.kill();

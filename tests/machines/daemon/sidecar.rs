@@ -1,4 +1,5 @@
-//! `hushwire up --sidecar`, with files that come late, change and break, and its commands as they run in a pod.
+//! `hushwire up --sidecar`, with files that come late, change and break, and its commands as they
+//! run in a pod.
 
 use std::fs;
 use std::path::Path;

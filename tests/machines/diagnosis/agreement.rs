@@ -1,5 +1,6 @@
-//! For each fault, made for real, `status` and `doctor` name the same cause on every machine that can know it, and
-//! `doctor --at` names it afterwards, with the same times. On a healthy but unusual machine, `doctor` passes.
+//! For each fault, made for real, `status` and `doctor` name the same cause on every machine that
+//! can know it, and `doctor --at` names it afterwards, with the same times. On a healthy but
+//! unusual machine, `doctor` passes.
 //!
 //! Each fault is made with UDP, with TCP alone, and with machine2 behind NAT.
 
@@ -12,7 +13,8 @@ use crate::support::stopwatch::{Stopwatch, now};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{random_bytes, seconds, wait_for};
 
-/// The seconds by which two views of a time may differ: keepalives come once a second, and the record rounds.
+/// The seconds by which two views of a time may differ: keepalives come once a second, and the
+/// record rounds.
 const TOLERANCE: u64 = 3;
 /// The record leaves out an outage that is too short for Alertmanager to notice.
 const SHORTEST_OUTAGE: u64 = 5;
@@ -44,7 +46,8 @@ struct Fault {
     observers: &'static [usize],
     cause: &'static str,
     fix: &'static str,
-    /// The cause afterwards, if the record of the affected machine adds to what the others could know.
+    /// The cause afterwards, if the record of the affected machine adds to what the others could
+    /// know.
     in_hindsight: Option<&'static str>,
     /// The cause and the fix with TCP alone, if they differ.
     by_tcp: Option<(&'static str, &'static str)>,
@@ -65,7 +68,8 @@ const FAULT: Fault = Fault {
     behind_nat: None,
 };
 
-/// Defines a test for each row and underlay, so that they run in parallel and can be selected by name.
+/// Defines a test for each row and underlay, so that they run in parallel and can be selected by
+/// name.
 macro_rules! faults {
     ($($name:ident: $fault:expr,)+) => {
         faults!(@ udp, Udp, $($name: $fault,)+);
@@ -109,7 +113,8 @@ faults! {
     },
     hushwire_is_stopped: Fault {
         inject: |site| {
-            // Without this, the kernel's "port unreachable" tells the doctor more than the status knows.
+            // Without this, the kernel's "port unreachable" tells the doctor more than the status
+            // knows.
             site.filter(2, "output", "icmp type destination-unreachable drop");
             site.tunnels[1].terminate();
         },
@@ -261,7 +266,8 @@ fn wait_for_cause(tunnel: &Tunnel<'_>, cause: &str, fix: &str) {
     wait_for_finding(tunnel, cause, (cause, fix));
 }
 
-/// Waits until `status` names the cause, and `doctor` has one failure, besides TCP endpoints that it cannot connect to.
+/// Waits until `status` names the cause, and `doctor` has one failure, besides TCP endpoints that
+/// it cannot connect to.
 #[track_caller]
 fn wait_for_finding(tunnel: &Tunnel<'_>, cause: &str, (finding, fix): (&str, &str)) {
     let watch = Stopwatch::start();
@@ -279,7 +285,8 @@ fn wait_for_finding(tunnel: &Tunnel<'_>, cause: &str, (finding, fix): (&str, &st
     }
 }
 
-/// Waits until `doctor --at` has a finished outage of machine2 with this cause at that time, and returns its times.
+/// Waits until `doctor --at` has a finished outage of machine2 with this cause at that time, and
+/// returns its times.
 #[track_caller]
 fn recorded_outage(tunnel: &Tunnel<'_>, at: u64, cause: &str) -> (u64, u64) {
     let watch = Stopwatch::start();

@@ -1,4 +1,5 @@
-//! A link that is cut in one direction or in both: every place says the same about the peer, and soon.
+//! A link that is cut in one direction or in both: every place says the same about the peer, and
+//! soon.
 //!
 //! ```text
 //!   machine1                        machine2

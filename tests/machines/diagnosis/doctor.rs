@@ -203,7 +203,8 @@ fn second_cluster_on_the_machine_is_no_open_port() {
     diagnosed(&second, "the second cluster", &[]);
     diagnosed(&tunnels[0], "the first cluster", &[]);
 
-    // A third cluster has no overlay. TLS keeps it from responding, or its process is not recognized.
+    // A third cluster has no overlay. TLS keeps it from responding, or its process is not
+    // recognized.
     let storage = format!("--storage.path={}", files.path().join("third").display());
     let own = [&config[..], &storage, "--web.listen-address=127.0.0.1:9095"];
     let listen = "--cluster.listen-address=192.0.2.1:9094";
@@ -304,9 +305,11 @@ fn machine_without_an_alertmanager_is_missed_by_nobody() {
 fn cause_on_the_path_is_named() {
     let lab = Lab::new(3);
     for number in 1..=3 {
-        // "Nobody listens" needs an ICMP error, and other datagrams to the closed port could use up the rate limit.
+        // "Nobody listens" needs an ICMP error, and other datagrams to the closed port could use up
+        // the rate limit.
         lab.machine(number).sysctl("net/ipv4/icmp_ratelimit", "0");
-        // A bridge lets a batch of datagrams pass whatever its MTU is, and a busy machine sends batches.
+        // A bridge lets a batch of datagrams pass whatever its MTU is, and a busy machine sends
+        // batches.
         lab.machine(number).run("ethtool", &["-K", "eth0", "tx-udp-segmentation", "off"]);
     }
     let identities = Identity::all(3, Family::V4, &[Family::V4]);

@@ -368,7 +368,8 @@ fn missing_tun_device_gets_the_fix_for_its_container() {
     }
 }
 
-/// Starts two Alertmanagers with further flags, and expects what the doctor on each machine says of the missing member.
+/// Starts two Alertmanagers with further flags, and expects what the doctor on each machine says of
+/// the missing member.
 fn expect_apart(cases: &[([&str; 2], [&str; 2])]) {
     let lab = Lab::new(2);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));

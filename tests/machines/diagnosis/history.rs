@@ -1,4 +1,5 @@
-//! `hushwire doctor --at` reports earlier outages with their true times and causes, and nothing else.
+//! `hushwire doctor --at` reports earlier outages with their true times and causes, and nothing
+//! else.
 
 use std::ops::RangeInclusive;
 use std::process::Output;
@@ -12,7 +13,8 @@ use crate::support::stopwatch::now;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
-/// How far a reported time may be from the true one: keepalives, heartbeats and whole seconds add up.
+/// How far a reported time may be from the true one: keepalives, heartbeats and whole seconds add
+/// up.
 const TOLERANCE: u64 = 6;
 
 /// The output of `hushwire doctor --at TIME --json`.
@@ -57,7 +59,8 @@ fn text(Output { status, stdout, stderr }: Output) -> (Option<i32>, String) {
     (status.code(), text.replace("\n    ", " ").replace("\n  ", " "))
 }
 
-/// Waits for a report that has the logs of all machines, and in which `ongoing` outages have not ended.
+/// Waits for a report that has the logs of all machines, and in which `ongoing` outages have not
+/// ended.
 #[track_caller]
 fn report(tunnel: &Tunnel<'_>, ongoing: usize) -> Report {
     let complete = || {
@@ -156,7 +159,8 @@ fn every_machine_reports_an_outage_also_after_all_were_restarted() {
     expect(&tunnels, at - 3600, 1, ["window: ", "whether there was an outage is unknown"]);
     restart_with_older_logs(&mut tunnels);
     expect(&tunnels, at, 1, outage);
-    // An alert that joins a group is notified up to 5 min after its startsAt, and by the next member 15 s later.
+    // An alert that joins a group is notified up to 5 min after its startsAt, and by the next
+    // member 15 s later.
     expect(&tunnels, at - 315, 1, outage);
     expect(&tunnels, at - 3600, 0, ["window: ", "\nno outage between "]);
 }

@@ -1,4 +1,5 @@
-//! A real Prometheus scrapes three machines, with the alerts and the dashboard of `config/prometheus`.
+//! A real Prometheus scrapes three machines, with the alerts and the dashboard of
+//! `config/prometheus`.
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
@@ -32,7 +33,8 @@ fn page(machine: &Machine, path: &str) -> (u16, String) {
     http::request(machine, server, "GET", path, "").expect("hushwire answers")
 }
 
-/// A running Prometheus that scrapes three machines, and the Alertmanager of its own, twice a second.
+/// A running Prometheus that scrapes three machines, and the Alertmanager of its own, twice a
+/// second.
 struct Prometheus<'lab> {
     machine: &'lab Machine,
     _process: Process,

@@ -1,7 +1,8 @@
 //! What `doctor`, `status` and the metrics say about real faults.
 //!
 //! - [`doctor`]: each cause that `hushwire doctor` can name; [`evidence`]: no false verdicts
-//! - [`agreement`]: status, doctor and history name the same cause; [`cut`]: also for a link that is cut in one direction
+//! - [`agreement`]: status, doctor and history name the same cause; [`cut`]: also for a link that
+//!   is cut in one direction
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
 //! - [`stray`]: a member outside the overlay is detected
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot

@@ -1,4 +1,5 @@
-//! `hushwire doctor` names the causes of duplicate and late pages in Alertmanager itself, and is silent without them.
+//! `hushwire doctor` names the causes of duplicate and late pages in Alertmanager itself, and is
+//! silent without them.
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};

@@ -1,4 +1,5 @@
-//! `hushwire status --json --cluster` shows the same cluster on every machine, and others do not notice the requests.
+//! `hushwire status --json --cluster` shows the same cluster on every machine, and others do not
+//! notice the requests.
 //!
 //! ```text
 //!   machine1 ---- machine2     the link between these two is cut by nftables
@@ -71,7 +72,8 @@ fn three_machines_with_a_dead_link_show_the_same_cluster() {
     assert_eq!(through(&shown[2]), [row(0, None), row(1, None), row(2, None)]);
 }
 
-/// The firewall of version 0.2 counts an ordinary ping that its filter does not allow, which raises an alert.
+/// The firewall of version 0.2 counts an ordinary ping that its filter does not allow, which raises
+/// an alert.
 #[test]
 fn another_wireguard_is_unknown_and_its_machine_counts_no_packet() {
     for family in [Family::V4, Family::V6] {

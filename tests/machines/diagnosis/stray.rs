@@ -1,4 +1,5 @@
-//! An Alertmanager rejoins the cluster with its underlay address: every machine names it, and `strict` stops the leak.
+//! An Alertmanager rejoins the cluster with its underlay address: every machine names it, and
+//! `strict` stops the leak.
 
 use std::io::{ErrorKind, Read, Write};
 
@@ -134,7 +135,8 @@ fn strict_spares_other_users_loopback_and_other_overlays() {
         assert!(said.contains(warning) && said.is_empty() == warning.is_empty(), "{value}: {said}");
     }
 
-    // The rule is in a saved rule set, and in the table that is installed at boot from the last good file.
+    // The rule is in a saved rule set, and in the table that is installed at boot from the last
+    // good file.
     tunnels[0].terminate();
     machine.run("sh", &["-ec", "nft list table inet hushwire_hush0 >/run/saved; nft delete table inet hushwire_hush0; nft -f /run/saved"]);
     assert_eq!((connect("192.0.2.2"), connect("[fd99::2]")), (refused, Ok(())));

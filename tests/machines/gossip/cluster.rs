@@ -1,5 +1,5 @@
-//! Two and three Alertmanagers form a cluster over their overlay addresses, with only the flags that
-//! `hushwire alertmanager-flags` prints.
+//! Two and three Alertmanagers form a cluster over their overlay addresses, with only the flags
+//! that `hushwire alertmanager-flags` prints.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -14,7 +14,8 @@ use crate::support::{median_and_worst, millis, random_text, seconds, wait_for};
 /// A silence that has not arrived after this time counts as missed by gossip.
 const GOSSIP_TIMEOUT: Duration = seconds(2);
 
-/// The tunnels must deliver all gossip, silences must usually arrive in well under a second, and all members must agree.
+/// The tunnels must deliver all gossip, silences must usually arrive in well under a second, and
+/// all members must agree.
 fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     let lab = Lab::new(count);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(count, outside, &[inside]));
@@ -33,7 +34,8 @@ fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
                 let id = from.silence(&comment);
                 times.extend(arrival_times(&id, &others));
                 silences.push((id, comment));
-                // Start at a random point of the 200 ms gossip interval, or every measurement would be the same.
+                // Start at a random point of the 200 ms gossip interval, or every measurement would
+                // be the same.
                 std::thread::sleep(millis(fastrand::u64(..200)));
             }
             let (median, worst) = median_and_worst(times);
@@ -54,7 +56,8 @@ fn forms_a_cluster(count: usize, outside: Family, inside: Family) {
     }
 }
 
-/// Returns the time that a new silence takes to each member, or about [`GOSSIP_TIMEOUT`] for one that it misses.
+/// Returns the time that a new silence takes to each member, or about [`GOSSIP_TIMEOUT`] for one
+/// that it misses.
 fn arrival_times(id: &str, members: &[&Alertmanager<'_>]) -> Vec<Duration> {
     let start = Instant::now();
     let arrival = |member: &&Alertmanager<'_>| {
@@ -64,14 +67,16 @@ fn arrival_times(id: &str, members: &[&Alertmanager<'_>]) -> Vec<Duration> {
     members.iter().map(arrival).collect()
 }
 
-/// Asserts that each gossip datagram which enters a hush0 during `action` leaves the hush0 of its destination.
+/// Asserts that each gossip datagram which enters a hush0 during `action` leaves the hush0 of its
+/// destination.
 fn delivers_all_gossip(lab: &Lab, count: usize, inside: Family, action: impl FnOnce()) {
     let start = || Vec::from_iter((1..=count).map(|it| Capture::start(lab.machine(it), "hush0")));
     let stop = |captures: Vec<Capture>| Vec::from_iter(captures.into_iter().map(Capture::stop));
     let pairs = (1..=count).flat_map(|from| (1..=count).map(move |to| (from, to)));
     let pairs = Vec::from_iter(pairs.filter(|(from, to)| from != to));
 
-    // Gossip never pauses, so the receivers' captures begin earlier and end later than the senders'.
+    // Gossip never pauses, so the receivers' captures begin earlier and end later than the
+    // senders'.
     let receivers = start();
     let senders = start();
     action();
@@ -85,7 +90,8 @@ fn delivers_all_gossip(lab: &Lab, count: usize, inside: Family, action: impl FnO
     for (from, to) in pairs {
         let path = [from, to].map(|it| overlay(it, inside).parse().expect("an address"));
         let sent = gossip(&senders[from - 1], path);
-        // hushwire hands the kernel consecutive datagrams as one, so only the payload can be compared.
+        // hushwire hands the kernel consecutive datagrams as one, so only the payload can be
+        // compared.
         let mut arrived = gossip(&receivers[to - 1], path).concat();
         let mut lost = 0;
         for payload in &sent {
@@ -106,8 +112,8 @@ fn gossip(captured: &Captured, path: [IpAddr; 2]) -> Vec<&[u8]> {
     datagrams.filter(|it| it.source_port == 9094).map(|it| &it.payload[..]).collect()
 }
 
-/// Alertmanager packs gossip into UDP datagrams of up to 1,400 bytes, and sends messages over 700 bytes by TCP.
-/// Every size must arrive unchanged, and a burst of silences must fill the datagrams.
+/// Alertmanager packs gossip into UDP datagrams of up to 1,400 bytes, and sends messages over 700
+/// bytes by TCP. Every size must arrive unchanged, and a burst of silences must fill the datagrams.
 #[test]
 fn gossip_of_every_size_arrives_unchanged() {
     let lab = Lab::new(2);
@@ -124,7 +130,8 @@ fn gossip_of_every_size_arrives_unchanged() {
         beta.wait_for_silence(&id, seconds(10));
     }) - 1;
     for want in [100_usize, 700, 1300, 1400, 4_000, 50_000] {
-        // Longer length fields take about 5 bytes more. The smallest possible message is an empty silence.
+        // Longer length fields take about 5 bytes more. The smallest possible message is an empty
+        // silence.
         let comment = random_text(want.saturating_sub(base + 5).max(1));
         let len = gossip_len(beta, || {
             let id = alpha.silence(&comment);
@@ -153,7 +160,8 @@ fn gossip_of_every_size_arrives_unchanged() {
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
 }
 
-/// Many data centres give machines an MTU of 9000 and forget a switch, which drops larger frames without an error.
+/// Many data centres give machines an MTU of 9000 and forget a switch, which drops larger frames
+/// without an error.
 #[test]
 fn large_packets_pass_a_switch_without_jumbo_frames() {
     for (outside, mtu) in [(Family::V4, 1440), (Family::V6, 1420)] {
@@ -180,8 +188,8 @@ fn gossip_len(member: &Alertmanager<'_>, action: impl FnOnce()) -> usize {
     ((after.1 - before.1) / (after.0 - before.0)) as usize
 }
 
-/// Returns the number of gossip messages and bytes received, once none has arrived for a second. Each message is
-/// sent about four times, 200 ms apart.
+/// Returns the number of gossip messages and bytes received, once none has arrived for a second.
+/// Each message is sent about four times, 200 ms apart.
 fn settled_gossip(member: &Alertmanager<'_>) -> (f64, f64) {
     let read = || {
         ["", "_size"].map(|what| {
@@ -201,8 +209,8 @@ fn settled_gossip(member: &Alertmanager<'_>) -> (f64, f64) {
     (seen[0], seen[1])
 }
 
-/// The underlay must carry only well-formed WireGuard messages between hushwire's ports, without any text of a
-/// silence. A capture of the overlay proves that the text was sent.
+/// The underlay must carry only well-formed WireGuard messages between hushwire's ports, without
+/// any text of a silence. A capture of the overlay proves that the text was sent.
 #[test]
 fn underlay_carries_only_encrypted_gossip() {
     let lab = Lab::new(2);
@@ -225,21 +233,22 @@ fn underlay_carries_only_encrypted_gossip() {
     wait_for("the marker to pass the overlay three times", seconds(10), || {
         (overlay.count(&marker) >= 3).then_some(())
     });
-    // Stop the overlay's capture first, so that the underlay's includes all its packets. The reply to a ping proves
-    // that earlier packets have been sealed.
+    // Stop the overlay's capture first, so that the underlay's includes all its packets. The reply
+    // to a ping proves that earlier packets have been sealed.
     let overlay = overlay.stop();
     lab.machine(1).run("ping", &["-n", "-c", "1", "-W", "5", "10.99.0.2"]);
     let underlay = underlay.stop();
 
     assert_eq!(underlay.count(&marker), 0, "the marker is readable on the underlay");
     assert_eq!(underlay.count(&marker[..16]), 0, "a part of the marker is readable");
-    // Other protocols: neighbour discovery, multicast groups, and "port unreachable" before the other end's tunnel
-    // is up.
+    // Other protocols: neighbour discovery, multicast groups, and "port unreachable" before the
+    // other end's tunnel is up.
     for (source, _, protocol) in &underlay.packets {
         let expected = [UDP, ICMP, IGMP, ICMPV6, HOP_BY_HOP].contains(protocol);
         assert!(expected, "{source} sent IP protocol {protocol} unencrypted");
     }
-    // hushwire's own probes for a host firewall pass the interface too, and never leave the machine.
+    // hushwire's own probes for a host firewall pass the interface too, and never leave the
+    // machine.
     let inside = overlay.datagrams.iter().filter(|datagram| datagram.source_port == 9094).count();
     assert!(inside >= 3, "only {inside} gossip datagrams");
     let is_data = |datagram: &&Datagram| Message::of(&datagram.payload) == Message::Data;

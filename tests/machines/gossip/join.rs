@@ -1,4 +1,5 @@
-//! Unreachable peers do not delay Alertmanager's start, and the connections of a running one are left alone.
+//! Unreachable peers do not delay Alertmanager's start, and the connections of a running one are
+//! left alone.
 
 use std::io::ErrorKind;
 use std::thread::{scope, sleep};
@@ -81,11 +82,13 @@ fn api_opens_although_the_firewalls_of_peers_drop_the_join() {
     let _last = Alertmanager::start(lab.machine(10), &tunnels[9].alertmanager_flags()[..1]);
     assert!(tunnels[0].hushwire("wait", &["--peers", "9"]).status.success());
     let first = start(&tunnels[0], "eight firewalls");
-    // On a busy machine, the last peer may miss its round trip. Alertmanager's own retry would hang for the hour.
+    // On a busy machine, the last peer may miss its round trip. Alertmanager's own retry would hang
+    // for the hour.
     println!("members at the start: {:?}", first.cluster().1);
 }
 
-/// Each would try again only after it has notified alone. The other member does not know it, and so does not join it.
+/// Each would try again only after it has notified alone. The other member does not know it, and so
+/// does not join it.
 #[test]
 fn slow_start_with_a_slow_retry_joins_at_the_first_try() {
     let slow_script = ["sh", "-c", "sleep 4; exec \"$@\"", "sh"];

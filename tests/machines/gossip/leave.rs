@@ -1,6 +1,8 @@
-//! When an Alertmanager dies and its machine lives, hushwire tells the other members that it has left.
+//! When an Alertmanager dies and its machine lives, hushwire tells the other members that it has
+//! left.
 //!
-//! The members probe each other once an hour, so only a leave message can remove a name within a test.
+//! The members probe each other once an hour, so only a leave message can remove a name within a
+//! test.
 
 use std::time::Instant;
 
@@ -72,7 +74,8 @@ fn killed_member_leaves_although_no_start_follows() {
     }
 }
 
-/// Kills the member of machine2 in an outage that outlasts the repeats of its leave, and runs a function before its end.
+/// Kills the member of machine2 in an outage that outlasts the repeats of its leave, and runs a
+/// function before its end.
 fn kill_in_a_long_outage(lab: &Lab, member: &mut Alertmanager<'_>, then: impl FnOnce()) {
     let cut =
         "table inet cut { chain out { type filter hook output priority 0; oifname eth0 drop; }; }";
@@ -106,7 +109,8 @@ fn member_that_is_replaced_in_a_long_outage_leaves_after_it() {
     wait_for_names(&lab, 2);
 }
 
-/// Waits until the resend to machine2 and its repeat have arrived, and checks that they have revived no name.
+/// Waits until the resend to machine2 and its repeat have arrived, and checks that they have
+/// revived no name.
 #[track_caller]
 fn assert_nothing_revived(lab: &Lab, first: &Alertmanager<'_>, successor: &Alertmanager<'_>) {
     wait_for_names(lab, 2);
@@ -295,7 +299,8 @@ fn member_that_is_stopped_together_with_hushwire_leaves() {
 mod timed {
     use super::*;
 
-    /// The parent is stopped, so it never sees the port closed, as with a restart between two of its polls.
+    /// The parent is stopped, so it never sees the port closed, as with a restart between two of
+    /// its polls.
     #[test]
     fn old_name_leaves_before_the_successor_joins() {
         let lab = Lab::new(3);
@@ -304,7 +309,8 @@ mod timed {
         wait_for_names(&lab, 3);
         let mut failed = Vec::new();
         for _ in 0..3 {
-            // Let the gossip about the last join end. A successor that hears it first cannot be told from its predecessor.
+            // Let the gossip about the last join end. A successor that hears it first cannot be
+            // told from its predecessor.
             std::thread::sleep(seconds(2));
             tunnels[0].process().signal(Signal::SIGSTOP);
             all[0].process().kill();
@@ -313,7 +319,8 @@ mod timed {
             wait_for_names(&lab, 3);
             failed.push(all.iter().map(|member| member.metric(FAILED)).sum::<f64>());
         }
-        // The leave has a lead of 100 ms. A peer that handles the join first counts the address as failed.
+        // The leave has a lead of 100 ms. A peer that handles the join first counts the address as
+        // failed.
         assert_eq!(failed, [0.0; 3], "failed peers after each crash");
         assert_eq!(tunnels[0].process().log().matches("its old name has left").count(), 3);
     }

@@ -1,11 +1,12 @@
-//! Two Alertmanagers create a silence each in the middle of an outage. The tests measure how long after the outage
-//! the other side has it, also with `resend = "0s"` for comparison.
+//! Two Alertmanagers create a silence each in the middle of an outage. The tests measure how long
+//! after the outage the other side has it, also with `resend = "0s"` for comparison.
 //!
-//! Without resent gossip, silences arrive after up to 10 s, when Alertmanager reconnects to a lost member, or with the
-//! next full exchange.
+//! Without resent gossip, silences arrive after up to 10 s, when Alertmanager reconnects to a lost
+//! member, or with the next full exchange.
 //!
-//! The forwarder interrupts the path, not the cable. A pulled cable has its own test: the kernel then repeats its
-//! neighbour discovery, and drops packets that wait for the answer when the peer is heard again.
+//! The forwarder interrupts the path, not the cable. A pulled cable has its own test: the kernel
+//! then repeats its neighbour discovery, and drops packets that wait for the answer when the peer
+//! is heard again.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -57,7 +58,8 @@ impl Outage {
         Self { arrivals, usual: wait_for_both(start, &later, [beta, alpha]) }
     }
 
-    /// Returns true if both silences arrived within `limit`, and the time that a silence takes without an outage.
+    /// Returns true if both silences arrived within `limit`, and the time that a silence takes
+    /// without an outage.
     fn arrived_within(&self, limit: Duration) -> bool {
         let usual = self.usual.iter().flatten().max().copied().unwrap_or_default();
         self.arrivals.iter().all(|time| time.is_some_and(|time| time < limit + usual))
@@ -129,7 +131,8 @@ fn outages(resend: &str) -> Vec<Outage> {
         for alertmanager in &alertmanagers {
             alertmanager.wait_for_members(&members, seconds(30));
         }
-        // Let the gossip of the last accident end, and start at a random point of memberlist's probe interval of 1 s.
+        // Let the gossip of the last accident end, and start at a random point of memberlist's
+        // probe interval of 1 s.
         std::thread::sleep(millis(2000 + fastrand::u64(..1000)));
         let half = match accident {
             Accident::LinkCut(length) => {

@@ -1,7 +1,8 @@
-//! Tunnels are killed, moved, started late, and lose their first packets, and the cluster must not lose a member.
+//! Tunnels are killed, moved, started late, and lose their first packets, and the cluster must not
+//! lose a member.
 //!
-//! In a cluster of two, memberlist declares a silent member dead 4 s after suspicion. A dead member means duplicate
-//! notifications, so `alertmanager_cluster_peers_left_total` must stay 0.
+//! In a cluster of two, memberlist declares a silent member dead 4 s after suspicion. A dead member
+//! means duplicate notifications, so `alertmanager_cluster_peers_left_total` must stay 0.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -78,12 +79,13 @@ fn delayed_repeated_and_reordered_datagrams_lose_no_member() {
     });
 }
 
-/// Two Alertmanagers create silences during the `accident` and for 8 s after it, twice the time after which
-/// memberlist declares a member dead. All silences must arrive within 5 s, and no member may be lost. Without
-/// `[gossip] resend`, gossip from an outage of over a second waits for the next full exchange, up to 90 s.
+/// Two Alertmanagers create silences during the `accident` and for 8 s after it, twice the time
+/// after which memberlist declares a member dead. All silences must arrive within 5 s, and no
+/// member may be lost. Without `[gossip] resend`, gossip from an outage of over a second waits for
+/// the next full exchange, up to 90 s.
 ///
-/// The accident returns how long no hushwire ran on a machine. If a busy machine starts it later than Alertmanager
-/// repeats its gossip, only the full exchange can bring that.
+/// The accident returns how long no hushwire ran on a machine. If a busy machine starts it later
+/// than Alertmanager repeats its gossip, only the full exchange can bring that.
 #[track_caller]
 fn survives<'lab>(
     lab: &'lab Lab,
@@ -152,7 +154,8 @@ fn joins_over_a_late_tunnel(family: Family) {
         let flags = [
             format!("--cluster.listen-address={}", members[number - 1]),
             format!("--cluster.peer={}", members[2 - number]),
-            // Alertmanager tries a member that it never reached every 10 s, which would hide the tunnel's delay.
+            // Alertmanager tries a member that it never reached every 10 s, which would hide the
+            // tunnel's delay.
             "--cluster.reconnect-interval=1s".to_owned(),
         ];
         alertmanagers.push(Alertmanager::start(machine, &flags));

@@ -1,4 +1,5 @@
-//! The other Alertmanagers mark the member of a removed machine as failed, instead of waiting for it for good.
+//! The other Alertmanagers mark the member of a removed machine as failed, instead of waiting for
+//! it for good.
 
 use crate::support::alertmanager::{Alertmanager, members};
 use crate::support::capture::Capture;

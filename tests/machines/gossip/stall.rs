@@ -1,5 +1,6 @@
-//! Two of three members cannot reach each other. With frequent state exchanges, their gossip with the third goes on, and no
-//! check calls one of them stopped. With other timers, and for open connections, hushwire changes nothing.
+//! Two of three members cannot reach each other. With frequent state exchanges, their gossip with
+//! the third goes on, and no check calls one of them stopped. With other timers, and for open
+//! connections, hushwire changes nothing.
 
 use std::io::{ErrorKind, Read, Write};
 
@@ -9,7 +10,8 @@ use crate::support::machine::filter;
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{random_text, seconds, wait_for};
 
-/// Three members in which no timer ends a connection or drops a member. Only the first one may exchange its state.
+/// Three members in which no timer ends a connection or drops a member. Only the first one may
+/// exchange its state.
 fn start_members<'lab>(tunnels: &[Tunnel<'lab>], interval: &str) -> [Alertmanager<'lab>; 3] {
     let [second, third, first] =
         [(2, "24h"), (3, "24h"), (1, interval)].map(|(number, interval)| {
@@ -25,7 +27,8 @@ fn start_members<'lab>(tunnels: &[Tunnel<'lab>], interval: &str) -> [Alertmanage
     [first, second, third]
 }
 
-/// Waits until a member has begun three periodic exchanges, so that hushwire has seen the pause between two.
+/// Waits until a member has begun three periodic exchanges, so that hushwire has seen the pause
+/// between two.
 fn wait_for_exchanges(member: &mut Alertmanager<'_>) {
     // The two joins log the same words.
     let mut count = || member.process().log().matches("Initiating push/pull sync").count();
@@ -49,8 +52,8 @@ fn large_messages_reach_the_third_member_and_the_join_check_fails() {
     assert_eq!(check.status.code(), Some(1), "{check:?}");
     assert!(!String::from_utf8_lossy(&check.stderr).contains("nothing listens"), "{check:?}");
 
-    // These go by TCP, each after the previous one has reached all members or failed. An exchange would deliver them
-    // too, so the failures count.
+    // These go by TCP, each after the previous one has reached all members or failed. An exchange
+    // would deliver them too, so the failures count.
     for id in [(); 5].map(|()| first.silence(&random_text(2000))) {
         third.wait_for_silence(&id, seconds(20));
     }

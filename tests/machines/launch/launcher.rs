@@ -1,4 +1,5 @@
-//! `hushwire exec`: Alertmanager always starts, on the overlay if possible, and never with an open gossip port.
+//! `hushwire exec`: Alertmanager always starts, on the overlay if possible, and never with an open
+//! gossip port.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -58,7 +59,8 @@ struct Case {
 }
 
 impl Case {
-    /// Generates a list that Alertmanager accepts. Each `@file` in it has an address flag, so that it is expanded.
+    /// Generates a list that Alertmanager accepts. Each `@file` in it has an address flag, so that
+    /// it is expanded.
     fn generate(seed: u64, scratch: &Scratch) -> Self {
         let mut random = Rng::with_seed(seed);
         let listen = random.choice(["", ":9094", "0.0.0.0:9094", "[::]:9095"]).expect("a value");

@@ -1,6 +1,8 @@
-//! Commands neither query the Alertmanagers of other teams, nor take one for the member. A reload waits for none.
+//! Commands neither query the Alertmanagers of other teams, nor take one for the member. A reload
+//! waits for none.
 //!
-//! hushwire runs on machine1, and its member is stopped. machine3 is the network namespace of a container there.
+//! hushwire runs on machine1, and its member is stopped. machine3 is the network namespace of a
+//! container there.
 
 use nix::sys::signal::Signal;
 
@@ -19,7 +21,8 @@ fn start_tunnel(lab: &Lab) -> Tunnel<'_> {
     tunnel
 }
 
-/// Starts a cluster of machine2 and a container of machine1, which has the network of machine `network`.
+/// Starts a cluster of machine2 and a container of machine1, which has the network of machine
+/// `network`.
 fn start_cluster<'lab>(lab: &'lab Lab, network: usize, flag: &str) -> [Alertmanager<'lab>; 2] {
     // Neither gives up on the other during a test, even if the advertised address leads nowhere.
     let patient = "--cluster.probe-interval=10m";

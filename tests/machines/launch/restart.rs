@@ -1,4 +1,5 @@
-//! The launcher's own restart never ends Alertmanager, and takes it off an outdated overlay address.
+//! The launcher's own restart never ends Alertmanager, and takes it off an outdated overlay
+//! address.
 
 use std::fs;
 

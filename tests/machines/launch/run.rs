@@ -1,6 +1,7 @@
 //! `hushwire run` starts and stops the tunnel together with Alertmanager.
 //!
-//! It runs with only the capabilities of the shipped Compose file, and so do the commands beside it.
+//! It runs with only the capabilities of the shipped Compose file, and so do the commands beside
+//! it.
 
 use std::fs;
 use std::os::unix::fs::chown;

@@ -1,4 +1,5 @@
-//! Other programs in front of Alertmanager: plain prefixes keep it on the overlay, and a wrapper that does not is named.
+//! Other programs in front of Alertmanager: plain prefixes keep it on the overlay, and a wrapper
+//! that does not is named.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -58,8 +59,8 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
     }
 }
 
-/// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and the file `flags`
-/// have that flag, and the script `inner` adds it.
+/// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and
+/// the file `flags` have that flag, and the script `inner` adds it.
 const LISTENING: [(&str, &str); 14] = [
     (": \"$(: \"a # b\")\"; exec \"$@\" --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
     ("exec \"$@\" ` # gossip` --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
@@ -243,7 +244,8 @@ fn program_that_would_take_the_flags_as_its_own_gets_none() {
     assert!(process.log().contains("it takes no further flags"), "{}", process.log());
 }
 
-/// In Alpine, `nice` and `sh` are links to one binary. Red Hat's minimal images have files of one line instead.
+/// In Alpine, `nice` and `sh` are links to one binary. Red Hat's minimal images have files of one
+/// line instead.
 #[test]
 fn prefix_gets_the_timers_in_a_minimal_image() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("image"));

@@ -1,4 +1,5 @@
-//! A machine with several endpoints, of which some die: the cluster loses no member, and the doctor names them.
+//! A machine with several endpoints, of which some die: the cluster loses no member, and the doctor
+//! names them.
 
 use std::thread::sleep;
 
@@ -40,8 +41,8 @@ fn doctor_names_each_endpoint_that_does_not_answer() {
     said(&tunnels[0], r#"UDP 192.0.2.2:51820 answers with "port unreachable""#);
 }
 
-/// Starts a cluster in which machine2 has this endpoint and a spare one. Then datagrams from and to these addresses of
-/// machine2 are lost.
+/// Starts a cluster in which machine2 has this endpoint and a spare one. Then datagrams from and to
+/// these addresses of machine2 are lost.
 fn lose_first(endpoint: &str, addresses: &[&str]) {
     let lab = Lab::new(2);
     let hosts = Hosts::new(lab.machine(1));

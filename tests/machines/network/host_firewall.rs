@@ -1,4 +1,5 @@
-//! Machines with a firewall of their own that denies by default, and the rules for it in config/network/README.md.
+//! Machines with a firewall of their own that denies by default, and the rules for it in
+//! config/network/README.md.
 
 use std::io::ErrorKind;
 
@@ -251,8 +252,8 @@ fn with_own_etc(machine: &Machine) {
     );
 }
 
-/// The tunnel and the cluster must come up once `open` has applied the rules. Before, the firewall must be closed, and
-/// `hushwire doctor` has this line for it.
+/// The tunnel and the cluster must come up once `open` has applied the rules. Before, the firewall
+/// must be closed, and `hushwire doctor` has this line for it.
 fn cluster_forms_with(lab: &Lab, rule: &str, open: impl Fn(&Machine)) {
     let tunnels = Tunnel::start_all(lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let alertmanagers = Alertmanager::start_all(lab, &tunnels);

@@ -1,5 +1,5 @@
-//! Host names as endpoints: every address is tried, an unknown name is resolved again, and so is the name of a
-//! silent peer. The addresses come from a hosts file.
+//! Host names as endpoints: every address is tried, an unknown name is resolved again, and so is
+//! the name of a silent peer. The addresses come from a hosts file.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -97,7 +97,8 @@ fn name_that_getent_resolves_slowly_is_resolved() {
     assert!(doctor.contains("DNS is slow for") && !doctor.contains("cannot resolve"), "{doctor}");
 }
 
-/// A name can come from any source that the machine has, such as mDNS. One name server never answers.
+/// A name can come from any source that the machine has, such as mDNS. One name server never
+/// answers.
 #[test]
 fn name_is_found_as_getent_finds_it_while_another_hangs() {
     let lab = Lab::new(2);
@@ -160,8 +161,8 @@ fn children(process: u32) -> Vec<u32> {
     children.unwrap_or_default().split_whitespace().filter_map(|it| it.parse().ok()).collect()
 }
 
-/// The restarted peer has no session and cannot initiate. machine1 detects the silence after 15 s, and resolves the
-/// name again.
+/// The restarted peer has no session and cannot initiate. machine1 detects the silence after 15 s,
+/// and resolves the name again.
 #[test]
 fn name_of_a_silent_peer_is_resolved_again() {
     let lab = Lab::new(2);

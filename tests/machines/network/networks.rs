@@ -1,4 +1,5 @@
-//! A network behind a machine, in its `allowed_ips`: the hosts there answer other machines, and ask nothing.
+//! A network behind a machine, in its `allowed_ips`: the hosts there answer other machines, and ask
+//! nothing.
 //!
 //! ```text
 //!      machine1               machine2               machine3

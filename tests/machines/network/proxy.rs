@@ -1,4 +1,5 @@
-//! A machine that can only leave through an HTTP proxy joins the cluster, with the commands of the network page.
+//! A machine that can only leave through an HTTP proxy joins the cluster, with the commands of the
+//! network page.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;

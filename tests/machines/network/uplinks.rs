@@ -14,7 +14,8 @@ use crate::support::{seconds, wait_for};
 
 const UPLINKS: [(&str, &str); 2] = [("wan1", "192.0.2"), ("wan2", "198.51.100")];
 
-/// The session goes on: a new handshake would come only after 3 s of silence, when a member is almost lost.
+/// The session goes on: a new handshake would come only after 3 s of silence, when a member is
+/// almost lost.
 #[test]
 fn session_survives_a_move_of_the_default_route() {
     let (provider, one, two) =
@@ -55,7 +56,8 @@ fn session_survives_a_move_of_the_default_route() {
     }
 }
 
-/// After a change of the provider, a router sends the datagrams of a known flow by the dead line for ever.
+/// After a change of the provider, a router sends the datagrams of a known flow by the dead line
+/// for ever.
 #[test]
 fn machine_without_an_endpoint_leaves_a_dead_flow() {
     let (one, two) = (Machine::new("machine1"), Machine::new("machine2"));

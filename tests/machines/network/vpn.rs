@@ -9,7 +9,8 @@ use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
-/// Each VPN with the commands that bring it up and down. Table 52 has routes to 10.0.0.0/8 and fd00::/8.
+/// Each VPN with the commands that bring it up and down. Table 52 has routes to 10.0.0.0/8 and
+/// fd00::/8.
 const VPNS: [(&str, &str, &str); 5] = [
     ("Tailscale", "ip $f rule add pref 5270 lookup 52", "ip $f rule del pref 5270"),
     ("NetBird", "ip $f rule add pref 100 lookup 52", "ip $f rule del pref 100"),

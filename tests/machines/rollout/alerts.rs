@@ -60,8 +60,8 @@ impl Alerts {
         self.wait_for_notifications();
     }
 
-    /// Plays Prometheus: sends a new alert to all Alertmanagers each second, and all alerts again at each resend.
-    /// An Alertmanager that is away gets nothing.
+    /// Plays Prometheus: sends a new alert to all Alertmanagers each second, and all alerts again
+    /// at each resend. An Alertmanager that is away gets nothing.
     fn send(&self, lab: &Lab, count: usize) {
         while !self.ended.load(Ordering::Relaxed) {
             sleep(seconds(1));
@@ -116,7 +116,8 @@ impl Alerts {
             let notified = self.notified();
             notified.get(..=next)?.iter().all(|&count| count > 0).then_some(())
         });
-        // An Alertmanager tells the other members by gossip, every 200 ms. If it ended before, they would notify again.
+        // An Alertmanager tells the other members by gossip, every 200 ms. If it ended before, they
+        // would notify again.
         sleep(millis(500));
     }
 

@@ -1,4 +1,5 @@
-//! A live cluster moves by a rolling restart: what `hushwire wait --joined`, `doctor` and the log say on the way.
+//! A live cluster moves by a rolling restart: what `hushwire wait --joined`, `doctor` and the log
+//! say on the way.
 //!
 //! `attach` needs systemd, so tests/boot/steps/systemd.sh tests it, and counts the notifications.
 

@@ -1,13 +1,13 @@
-//! An existing cluster moves to hushwire in the three steps of `--migrate`. Alerts fire all the time,
-//! and each is notified once.
+//! An existing cluster moves to hushwire in the three steps of `--migrate`. Alerts fire all the
+//! time, and each is notified once.
 //!
 //! ```text
 //!   machine1                                                          machine2
 //!   Alertmanager -> 127.0.0.1:8084 -> HAProxy ====> HAProxy -> 127.0.0.1:9094, Alertmanager
 //! ```
 //!
-//! The same goes from machine2 to machine1. socat brings the datagrams to HAProxy. There is no TLS here, which makes
-//! no difference to Alertmanager.
+//! The same goes from machine2 to machine1. socat brings the datagrams to HAProxy. There is no TLS
+//! here, which makes no difference to Alertmanager.
 
 use crate::rollout::alerts::{Alerts, CONFIGURATION};
 use crate::rollout::old_cluster::{
@@ -50,7 +50,8 @@ fn each_alert_is_notified_once_in_a_move_from_haproxy_and_socat() {
     move_cluster(&lab, &behind_forwarders(), &STEPS, forwarders);
 }
 
-/// Members redial the old addresses of the others for hours, and send their whole state to whoever accepts.
+/// Members redial the old addresses of the others for hours, and send their whole state to whoever
+/// accepts.
 #[test]
 fn gossip_is_encrypted_from_the_step_that_the_page_names() {
     let (_, marked) =
@@ -74,7 +75,8 @@ fn gossip_is_encrypted_from_the_step_that_the_page_names() {
     assert!(!captured.datagrams.is_empty(), "the capture sees nothing");
 }
 
-/// Starts Alertmanagers with their old flags, and restarts one after the other through the launcher for each step.
+/// Starts Alertmanagers with their old flags, and restarts one after the other through the launcher
+/// for each step.
 fn move_cluster(lab: &Lab, old: &[Vec<String>; 2], steps: &[&[&str]], forwarders: impl Sized) {
     Alerts::watch(lab, 2, |alerts| {
         let start =

@@ -1,4 +1,5 @@
-//! `hushwire exec --migrate` takes no step that would cut the member off, and the log, `doctor` and `wait` say why.
+//! `hushwire exec --migrate` takes no step that would cut the member off, and the log, `doctor` and
+//! `wait` say why.
 
 use hushwire::health::cluster::GossipPort;
 
@@ -41,7 +42,8 @@ impl<'lab> Live<'lab> {
         let addresses = [1, 2].map(|number| format!("192.0.2.{number}:{}", self.port));
         for (from, to) in [(0, 1), (1, 0)] {
             self.members[from].wait_for_members(&addresses, seconds(20));
-            // A state exchange uses TCP, so the silence alone would not show that our firewall drops gossip.
+            // A state exchange uses TCP, so the silence alone would not show that our firewall
+            // drops gossip.
             self.members[from].wait_for_answered_probe();
             self.members[to]
                 .wait_for_silence(&self.members[from].silence("a"), NEXT_STATE_EXCHANGE);
@@ -157,7 +159,8 @@ fn strict_is_named_at_the_first_step() {
     live.members[1].wait_for_members(&members(2, Family::V4), seconds(60));
 }
 
-/// Waits for the rule that spares another user's gossip port. Until hushwire has seen that port, datagrams to it are lost.
+/// Waits for the rule that spares another user's gossip port. Until hushwire has seen that port,
+/// datagrams to it are lost.
 #[track_caller]
 fn wait_until_spared(machine: &Machine, rule: &str) {
     wait_for(rule, seconds(30), || {
@@ -248,7 +251,8 @@ fn published_port_is_not_taken_for_a_firewall() {
     assert_no_firewall(&tunnels[0], "machine1: nothing listens on 10.99.0.1:9094");
 }
 
-/// Checks that `wait --cluster` gives this reason, and that neither it nor `doctor` speaks of a host firewall.
+/// Checks that `wait --cluster` gives this reason, and that neither it nor `doctor` speaks of a
+/// host firewall.
 #[track_caller]
 fn assert_no_firewall(tunnel: &Tunnel<'_>, reason: &str) {
     wait_for(reason, seconds(60), || {

@@ -3,7 +3,8 @@
 //! - [`tunnels`]: what `wait --tunnels` says before it moves
 //! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
 //! - [`standing`]: what `check --json` tells automation on the way
-//! - [`switch`]: it moves while all members but one are stopped, as with Ansible's `switch.yml`, and back
+//! - [`switch`]: it moves while all members but one are stopped, as with Ansible's `switch.yml`,
+//!   and back
 //! - [`migration`]: it moves in three steps, while [`alerts`] fire
 //! - [`migration_guard`]: the launcher takes no step that would cut its member off
 //! - [`rolling`]: its Alertmanagers restart

@@ -16,8 +16,8 @@ use crate::support::tunnel::{
 };
 use crate::support::{Scratch, http, millis, seconds, wait_for};
 
-/// Three Alertmanagers without a disk of their own, as in containers, restart one after the other. All the time, each
-/// that answers has the silence, and each alert is notified once.
+/// Three Alertmanagers without a disk of their own, as in containers, restart one after the other.
+/// All the time, each that answers has the silence, and each alert is notified once.
 #[test]
 fn each_alert_is_notified_once_in_a_rolling_restart_and_no_silence_is_lost() {
     let lab = Lab::new(3);

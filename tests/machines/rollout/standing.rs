@@ -1,4 +1,5 @@
-//! `hushwire check --json`: what automation learns about a machine. scripts/ansible.sh tests it for units and containers.
+//! `hushwire check --json`: what automation learns about a machine. scripts/ansible.sh tests it for
+//! units and containers.
 
 use std::process::Output;
 use std::thread::{scope, sleep};

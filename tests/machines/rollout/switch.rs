@@ -1,5 +1,6 @@
-//! A live cluster moves to hushwire as Ansible's `switch.yml` does it, and back again: all members but one
-//! stop, that one restarts, and the others follow. The old transports are those of [`crate::rollout::migration`].
+//! A live cluster moves to hushwire as Ansible's `switch.yml` does it, and back again: all members
+//! but one stop, that one restarts, and the others follow. The old transports are those of
+//! [`crate::rollout::migration`].
 
 use crate::rollout::alerts::{Alerts, CONFIGURATION};
 use crate::rollout::old_cluster::{
@@ -90,7 +91,8 @@ fn all_forwarders(lab: &Lab) -> impl Sized {
     [(1, 2), (2, 1)].map(|(own, peer)| forwarders(lab.machine(own), peer))
 }
 
-/// Switches two members from their `old` flags and transport to the launcher, which gets their `new` flags.
+/// Switches two members from their `old` flags and transport to the launcher, which gets their
+/// `new` flags.
 fn switch(lab: &Lab, old: &[Vec<String>; 2], new: &[Vec<String>; 2], transport: impl Sized) {
     Alerts::watch_with(lab, 2, RESEND_INTERVAL, |alerts| {
         let start = |index: usize| {

@@ -1,5 +1,5 @@
-//! An attacker with a valid peer key, who can send any packet: he reaches the gossip port and ping of a real
-//! machine, and not its web port, although a server listens there.
+//! An attacker with a valid peer key, who can send any packet: he reaches the gossip port and ping
+//! of a real machine, and not its web port, although a server listens there.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, UdpSocket};

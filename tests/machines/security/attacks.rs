@@ -1,5 +1,5 @@
-//! Six attacks on a tunnel that version 0.1 allowed. Each one works against a plain WireGuard device with the same
-//! addresses and routes, and none works against `hushwire up`.
+//! Six attacks on a tunnel that version 0.1 allowed. Each one works against a plain WireGuard
+//! device with the same addresses and routes, and none works against `hushwire up`.
 //!
 //! ```text
 //!   container 172.17.0.2 -- machine1 (victim) ------ machine2 (its peer)
@@ -239,8 +239,8 @@ fn peer_reaches_the_overlay_address_alone() {
     works_against_a_plain_tunnel_only(peer_reaches_another_address, false);
 }
 
-/// Returns the frame of a router advertisement (RFC 4861, section 4.2) that declares one address to be on the link
-/// for an hour.
+/// Returns the frame of a router advertisement (RFC 4861, section 4.2) that declares one address to
+/// be on the link for an hour.
 fn advertisement(link: [u8; 6], address: std::net::Ipv6Addr) -> Vec<u8> {
     let [all_nodes, router] = ["ff02::1", "fe80::3"]
         .map(|text| text.parse::<std::net::Ipv6Addr>().expect("an address").octets());

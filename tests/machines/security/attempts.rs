@@ -1,5 +1,6 @@
-//! Packets that test a filter which allows tcp/9094, udp/9094 and icmp: all TCP flags, options, extension headers,
-//! fragments. Their checksums are correct, so that the kernel accepts the packets that pass.
+//! Packets that test a filter which allows tcp/9094, udp/9094 and icmp: all TCP flags, options,
+//! extension headers, fragments. Their checksums are correct, so that the kernel accepts the
+//! packets that pass.
 
 use std::net::IpAddr;
 
@@ -363,7 +364,8 @@ impl Ends {
             header[0] = next;
             header[1] = longer;
             if kind == 0 || kind == 60 {
-                // PadN (RFC 8200, section 4.2) in options of at most 4 bytes: longer padding may be refused.
+                // PadN (RFC 8200, section 4.2) in options of at most 4 bytes: longer padding may be
+                // refused.
                 for at in (2..header.len()).step_by(6) {
                     header[at] = 1;
                     header[at + 1] = (header.len() - at - 2).min(4) as u8;

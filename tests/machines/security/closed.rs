@@ -1,6 +1,7 @@
-//! hushwire ends while Alertmanager runs, and the default gateway answers for the peer's overlay address, where it
-//! waits for plaintext gossip. None arrives, because the firewall stays. At the end the test removes the firewall and
-//! gossip does arrive, which proves that the gateway would see it.
+//! hushwire ends while Alertmanager runs, and the default gateway answers for the peer's overlay
+//! address, where it waits for plaintext gossip. None arrives, because the firewall stays. At the
+//! end the test removes the firewall and gossip does arrive, which proves that the gateway would
+//! see it.
 //!
 //! ```text
 //!      machine1               machine2             switch, the gateway of machine1
@@ -9,9 +10,10 @@
 //!        eth0 ----------------- eth0 ----------------- br0
 //! ```
 //!
-//! The other cases of the security page have their captures in [`crate::security::strict`] (no launcher, a late user, the copy put
-//! back), in the boot steps `own_faults`, `missing_binary`, `own_unit` (prefix, wrapper) and `dynamic_user`, and in the
-//! operators' mistakes (a missing file at boot).
+//! The other cases of the security page have their captures in [`crate::security::strict`] (no
+//! launcher, a late user, the copy put back), in the boot steps `own_faults`, `missing_binary`,
+//! `own_unit` (prefix, wrapper) and `dynamic_user`, and in the operators' mistakes (a missing file
+//! at boot).
 
 use std::net::{IpAddr, TcpListener};
 use std::thread::sleep;

@@ -1,5 +1,5 @@
-//! Ethernet frames to an overlay address from outside of the tunnel: every combination of protocol, fragments and
-//! headers, source address, and hardware address.
+//! Ethernet frames to an overlay address from outside of the tunnel: every combination of protocol,
+//! fragments and headers, source address, and hardware address.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,8 @@ use crate::support::capture::{ICMP, ICMPV6, UDP};
 use crate::support::frames::marked;
 
 const TCP: u8 = 6;
-/// A VLAN tag with a priority and VLAN 0 (IEEE 802.1Q): Linux handles the frame as if it had no tag.
+/// A VLAN tag with a priority and VLAN 0 (IEEE 802.1Q): Linux handles the frame as if it had no
+/// tag.
 const TAG: [u8; 4] = [0x81, 0, 0xe0, 0];
 
 pub(crate) struct Try {
@@ -111,7 +112,8 @@ const V4_SHAPES: [Shape; 8] = [
     ("whole", |inner| vec![inner.v4(inner.to, &[], 0)]),
     ("in two fragments", |inner| inner.v4_fragments(false)),
     ("in two fragments, the last first", |inner| inner.v4_fragments(true)),
-    // RFC 791: record route, timestamp. RFC 2113: router alert. Each is padded by an end of options.
+    // RFC 791: record route, timestamp. RFC 2113: router alert. Each is padded by an end of
+    // options.
     ("option record route", |inner| vec![inner.v4(inner.to, &[7, 7, 4, 0, 0, 0, 0, 0], 0)]),
     ("option timestamp", |inner| vec![inner.v4(inner.to, &[68, 8, 5, 0, 0, 0, 0, 0], 0)]),
     ("option router alert", |inner| vec![inner.v4(inner.to, &[148, 4, 0, 0], 0)]),
@@ -207,7 +209,8 @@ impl Inner {
         if last_first { vec![last, first] } else { vec![first, last] }
     }
 
-    /// Sends the packet to the underlay address, with the overlay address as the last hop (RFC 791, page 18).
+    /// Sends the packet to the underlay address, with the overlay address as the last hop (RFC 791,
+    /// page 18).
     fn source_routed(&self, option: u8) -> Vec<u8> {
         let options = [&[option, 7, 4][..], &bytes(self.to), &[0]].concat();
         self.v4(self.underlay, &options, 0)

@@ -1,5 +1,5 @@
-//! Keys of a running hushwire: where they may be in memory, that no output shows them, and how they are rotated
-//! under traffic.
+//! Keys of a running hushwire: where they may be in memory, that no output shows them, and how they
+//! are rotated under traffic.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -18,8 +18,8 @@ fn with_secret(identities: &[Identity]) -> (String, PresharedKey) {
     (shared_file(&head, identities), PresharedKey::from_bytes(random_bytes()))
 }
 
-/// After handshakes, two reloads, `status` and `wg set`, the worker has keys only in pages that are locked and excluded
-/// from core dumps, and the parent has none.
+/// After handshakes, two reloads, `status` and `wg set`, the worker has keys only in pages that are
+/// locked and excluded from core dumps, and the parent has none.
 #[test]
 fn keys_are_only_in_locked_pages_of_the_worker() {
     let lab = Lab::new(2);
@@ -74,7 +74,8 @@ fn keys_are_only_in_locked_pages_of_the_worker() {
     check("key of `wg set`, hexadecimal", new.to_hex().as_bytes(), false);
 }
 
-/// Checks the log at its highest level, errors of all kinds, and the public files of the processes in `/proc`.
+/// Checks the log at its highest level, errors of all kinds, and the public files of the processes
+/// in `/proc`.
 #[test]
 fn keys_appear_in_no_output_argument_or_environment() {
     let lab = Lab::new(2);
@@ -100,7 +101,8 @@ fn keys_appear_in_no_output_argument_or_environment() {
     lab.machine(1).ip("addr del 192.0.2.1/24 dev eth0");
     lab.machine(1).attempt("ping", &["-c", "1", "-W", "1", &overlay(2, Family::V4)]);
     lab.machine(1).ip("addr add 192.0.2.1/24 dev eth0");
-    // Configurations with a private key in the place of a path, a name, a public key and a port, and as a line.
+    // Configurations with a private key in the place of a path, a name, a public key and a port,
+    // and as a line.
     let key = identities[0].private_key.to_base64().to_string();
     for broken in [
         format!("[interface]\nprivate_key_file = \"{key}\"\n{file}"),
@@ -161,7 +163,8 @@ fn assert_free_of_keys(what: &str, said: &[u8], private: &PrivateKey, secret: &P
     }
 }
 
-/// The machines list both keys of machine1 while it changes its own, as the page of the systemd unit says.
+/// The machines list both keys of machine1 while it changes its own, as the page of the systemd
+/// unit says.
 #[test]
 fn change_to_a_listed_key_interrupts_nobody_for_a_second() {
     let lab = Lab::new(3);
@@ -204,7 +207,8 @@ fn change_to_a_listed_key_interrupts_nobody_for_a_second() {
     }
 }
 
-/// Follows the page of the systemd unit. Alertmanager has its default timers, with which a member is lost soonest.
+/// Follows the page of the systemd unit. Alertmanager has its default timers, with which a member
+/// is lost soonest.
 #[test]
 fn preshared_key_is_added_rotated_and_removed_without_losing_a_member() {
     let lab = Lab::new(3);
@@ -252,7 +256,8 @@ fn preshared_key_is_added_rotated_and_removed_without_losing_a_member() {
 mod timed {
     use super::*;
 
-    /// Both machines get new private keys and a new preshared key by reload, one machine after the other.
+    /// Both machines get new private keys and a new preshared key by reload, one machine after the
+    /// other.
     #[test]
     fn rotation_of_all_keys_loses_at_most_3_of_300_pings() {
         let lab = Lab::new(2);

@@ -30,7 +30,8 @@ fn mappings(pid: u32) -> Vec<Mapping> {
     all
 }
 
-/// Finds bytes in the memory of a process; returns name and flags of the mapping for each occurrence.
+/// Finds bytes in the memory of a process; returns name and flags of the mapping for each
+/// occurrence.
 pub(crate) fn places(pid: u32, needle: &[u8]) -> Vec<(String, Vec<String>)> {
     let memory = std::fs::File::open(format!("/proc/{pid}/mem")).expect("we may trace it");
     let mut found = Vec::new();

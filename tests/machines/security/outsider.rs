@@ -1,6 +1,6 @@
-//! An outsider without a key on the same link: it routes the overlay addresses to the machine's underlay address and
-//! sends crafted packets. At the end the test removes tunnel and firewall, and the packets arrive, which proves that
-//! they are valid.
+//! An outsider without a key on the same link: it routes the overlay addresses to the machine's
+//! underlay address and sends crafted packets. At the end the test removes tunnel and firewall, and
+//! the packets arrive, which proves that they are valid.
 //!
 //! ```text
 //!      machine1                machine2                machine3
@@ -55,7 +55,8 @@ fn outsider_on_the_underlay_cannot_join_the_cluster() {
         format!("--cluster.peer={to}:9094"),
         "--cluster.reconnect-interval=500ms".to_owned(),
     ];
-    // Alertmanager is ready once its first attempt to join has failed, after 10 s; it tries again every 500 ms.
+    // Alertmanager is ready once its first attempt to join has failed, after 10 s; it tries again
+    // every 500 ms.
     let intruder = Alertmanager::start(outsider, &flags);
     std::thread::sleep(seconds(2));
     assert_eq!(intruder.cluster().1, [own], "the outsider is in the cluster");
@@ -135,7 +136,8 @@ fn crafted_packets_outside_of_the_tunnel_are_dropped() {
     }
 }
 
-/// Sends all packets. Returns the attempts, the numbers of those delivered, and the captured replies.
+/// Sends all packets. Returns the attempts, the numbers of those delivered, and the captured
+/// replies.
 fn attempt_all(
     target: &Machine,
     outsider: &Machine,

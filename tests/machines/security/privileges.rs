@@ -115,7 +115,8 @@ fn worker_cannot_read_files_and_resolver_cannot_write_them() {
     assert_eq!(tunnels[0].status().rights.landlock, expected);
 }
 
-/// `wg` can set a firewall mark and a port below 1024, also after the interface was moved to another namespace.
+/// `wg` can set a firewall mark and a port below 1024, also after the interface was moved to
+/// another namespace.
 #[test]
 fn bare_device_keeps_capabilities_for_wg() {
     let lab = Lab::new(1);
@@ -123,8 +124,8 @@ fn bare_device_keeps_capabilities_for_wg() {
     assert_rights("bare device", device.id(), NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN);
 }
 
-/// The resolver runs `getent`, whose input comes from the network. This one reports what it can reach, through the
-/// socket of a name service.
+/// The resolver runs `getent`, whose input comes from the network. This one reports what it can
+/// reach, through the socket of a name service.
 #[test]
 fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     let machine = Machine::new("machine1");
@@ -144,7 +145,8 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     let copy = "cd $0; cp -p private.key cluster.psk; mkdir /run/elsewhere; cp private.key /run/elsewhere/copy.key";
     machine.run("sh", &["-ec", copy, &directory]);
     machine.run("mkdir", &["-p", "-m", "755", "/run/systemd/resolve", "/run/wireguard"]);
-    // Landlock then allows the control socket, as it does for other users and on older kernels. The worker must refuse.
+    // Landlock then allows the control socket, as it does for other users and on older kernels. The
+    // worker must refuse.
     machine.run("ln", &["-s", "wireguard", "/run/nscd"]);
     let _servers = ["/run/docker.sock", "/run/systemd/resolve/io.systemd.Resolve"].map(|socket| {
         let listen = format!("UNIX-LISTEN:{socket},fork");
@@ -178,7 +180,8 @@ fn can_restrict_sockets() -> bool {
     ruleset.handle_access(AccessFs::ResolveUnix).is_ok()
 }
 
-/// The servers send the first byte of a response and no more, so that the decoder stays while it is inspected.
+/// The servers send the first byte of a response and no more, so that the decoder stays while it is
+/// inspected.
 #[test]
 fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
     const PUSH_PULL: u8 = 6;
@@ -268,7 +271,8 @@ fn begin_response(listener: &TcpListener, first: u8) -> Option<TcpStream> {
     client.write_all(&[first]).ok().map(|()| client)
 }
 
-/// Returns a decoder that is in its sandbox, and suspends its command, which would kill it at a deadline.
+/// Returns a decoder that is in its sandbox, and suspends its command, which would kill it at a
+/// deadline.
 fn frozen_decoder(command: &Process, format: &str) -> Option<u32> {
     // Threads come and go.
     let of_threads = |file| {
@@ -283,7 +287,8 @@ fn frozen_decoder(command: &Process, format: &str) -> Option<u32> {
         children.split_whitespace().flat_map(str::parse).find(|child: &u32| {
             let read = |file| fs::read_to_string(format!("/proc/{child}/{file}"));
             let is_decoder = read("cmdline").is_ok_and(|it| it.ends_with(&format!("\0{format}\0")));
-            // It reads standard input only in its sandbox. A filter alone may be that of a container.
+            // It reads standard input only in its sandbox. A filter alone may be that of a
+            // container.
             let reading = format!("{} 0x0 ", libc::SYS_read);
             is_decoder && read("syscall").is_ok_and(|call| call.starts_with(&reading))
         })

@@ -1,4 +1,5 @@
-//! Other programs flush, save and load the rules of all firewalls, as a restart of `nftables.service` does.
+//! Other programs flush, save and load the rules of all firewalls, as a restart of
+//! `nftables.service` does.
 
 use std::time::Instant;
 
@@ -7,7 +8,8 @@ use crate::support::machine::Machine;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{median_and_worst, millis, seconds, wait_for};
 
-/// Tables of earlier versions and of another interface name, as a saved rule set has them. All drop gossip.
+/// Tables of earlier versions and of another interface name, as a saved rule set has them. All drop
+/// gossip.
 const STALE: &str = "
 table inet hushwire { chain in { type filter hook input priority 0; ip daddr 10.99.0.1 drop; }; }
 table inet hushwire-hush0 { chain in { type filter hook input priority 0; ip daddr 10.99.0.1 drop; }; }
@@ -54,7 +56,8 @@ fn saved_rule_set_can_be_loaded_at_any_time() {
 mod timed {
     use super::*;
 
-    /// Other events lead to at most two checks a second. A change of the table does not wait for that.
+    /// Other events lead to at most two checks a second. A change of the table does not wait for
+    /// that.
     #[test]
     fn flushed_table_is_back_at_once() {
         let lab = Lab::new(1);
@@ -71,7 +74,8 @@ mod timed {
             wait_for("the table", seconds(10), || table(machine));
             flushed.elapsed()
         };
-        // The first flush can meet a poll by chance; after a repair, the next one is half a second away.
+        // The first flush can meet a poll by chance; after a repair, the next one is half a second
+        // away.
         flush(0);
         let (median, worst) = median_and_worst((0..10).map(flush).collect());
         println!("the table is back after {median:.0?} (median), {worst:.0?} (worst)");

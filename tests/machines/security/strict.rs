@@ -1,6 +1,8 @@
-//! `strict` blocks an Alertmanager's gossip outside the tunnel, and nothing else. A capture or a bystander is the judge.
+//! `strict` blocks an Alertmanager's gossip outside the tunnel, and nothing else. A capture or a
+//! bystander is the judge.
 //!
-//! Everything runs as root, which a user namespace allows. Where a test needs another user, `strict` names that one.
+//! Everything runs as root, which a user namespace allows. Where a test needs another user,
+//! `strict` names that one.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
@@ -46,7 +48,8 @@ impl<'lab> Host<'lab> {
         assert!(self.tunnel.hushwire("reload", &[]).status.success());
     }
 
-    /// Returns what `init`, `check` and `reload` print on standard error when they turn `strict` on.
+    /// Returns what `init`, `check` and `reload` print on standard error when they turn `strict`
+    /// on.
     fn turn_strict_on(&self) -> [String; 3] {
         let init =
             "init --config /run/new/hushwire.toml --name a --address 10.99.0.1 --strict root";
@@ -115,7 +118,8 @@ fn assert_second_cluster_works(lab: &Lab, port: u16) {
     other.wait_for_answered_probe();
 }
 
-/// Asserts that no silence passes between two Alertmanagers that keep trying, and that none is on the wire.
+/// Asserts that no silence passes between two Alertmanagers that keep trying, and that none is on
+/// the wire.
 #[track_caller]
 fn assert_apart(lab: &Lab, inside: &Alertmanager<'_>, outside: &Alertmanager<'_>, what: &str) {
     let capture = Capture::start(lab.machine(2), "eth0");
@@ -413,7 +417,8 @@ fn port_of_the_tunnel_is_no_gossip_port_of_the_same_user() {
     assert!(!log.contains("gossip port open"), "{log}");
 }
 
-/// hushwire has never seen the second cluster beside the member, as after an upgrade during maintenance.
+/// hushwire has never seen the second cluster beside the member, as after an upgrade during
+/// maintenance.
 #[test]
 fn second_cluster_keeps_working_while_the_member_is_stopped() {
     let unknown = "[\"other\", \"missing\"]";

@@ -1,8 +1,9 @@
-//! Alertmanagers tell each other about members, so they know machines that the file here does not have: one that was
-//! removed, or one that is new. Nothing for them leaves unencrypted.
+//! Alertmanagers tell each other about members, so they know machines that the file here does not
+//! have: one that was removed, or one that is new. Nothing for them leaves unencrypted.
 //!
-//! All machines have a default gateway, which would forward whatever arrives. At the end of each trial the firewall is
-//! removed and gossip does arrive there, which proves that the gateway would see it.
+//! All machines have a default gateway, which would forward whatever arrives. At the end of each
+//! trial the firewall is removed and gossip does arrive there, which proves that the gateway would
+//! see it.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -28,14 +29,16 @@ fn lab_with_a_gateway() -> Lab {
     lab
 }
 
-/// Starts an Alertmanager whose members connect to each other by TCP every second, also to a lost member.
+/// Starts an Alertmanager whose members connect to each other by TCP every second, also to a lost
+/// member.
 fn start<'lab>(machine: &'lab Machine, tunnel: &Tunnel<'_>) -> Alertmanager<'lab> {
     let hurry = ["--cluster.pushpull-interval=1s", "--cluster.reconnect-interval=1s"];
     let flags = tunnel.alertmanager_flags().into_iter().chain(hurry.map(str::to_owned));
     Alertmanager::start(machine, &flags.collect::<Vec<_>>())
 }
 
-/// Runs `action` and ten more seconds, in which no packet for machine3 may leave a machine unencrypted.
+/// Runs `action` and ten more seconds, in which no packet for machine3 may leave a machine
+/// unencrypted.
 fn assert_nothing_leaves(machine: &Machine, action: impl FnOnce()) {
     let capture = Capture::start(machine, "eth0");
     action();
@@ -106,7 +109,8 @@ fn nothing_leaves_for_a_machine_that_only_others_have() {
         alertmanagers[0].wait_until_ready(&members(3, Family::V4));
     });
     tunnels[1].terminate();
-    // Alertmanager needs its address to probe each member in turn. Without it, it only dials a random one every 11 s.
+    // Alertmanager needs its address to probe each member in turn. Without it, it only dials a
+    // random one every 11 s.
     machine.ip("addr add 10.99.0.2/32 dev lo");
     assert_gossip_was_waiting(machine);
 }

@@ -1,4 +1,5 @@
-//! `hushwire NAME`: a device that `wg`, `wg-quick` and `ip` configure as they configure wireguard-go.
+//! `hushwire NAME`: a device that `wg`, `wg-quick` and `ip` configure as they configure
+//! wireguard-go.
 //!
 //! ```text
 //!     machine1                        machine2                          elsewhere
@@ -248,7 +249,8 @@ fn padding_follows_the_mtu_in_any_namespace() {
     introduce(first, second, &keys);
     first.run("ping", &["-c1", "-W5", "10.99.0.2"]);
 
-    // A packet of 1290 bytes is padded to 1296, or to the MTU if that is smaller. Header and tag add 32 bytes.
+    // A packet of 1290 bytes is padded to 1296, or to the MTU if that is smaller. Header and tag
+    // add 32 bytes.
     let datagram = |machine: &Machine| {
         let before = sent(first);
         let socket = machine.udp("10.99.0.1:0").expect("cannot bind");
@@ -281,7 +283,8 @@ fn idle_device_sends_nothing_until_persistent_keepalive_is_set() {
     let _first = Device::configured(first, 1, &keys[0]);
     let _second = Device::configured(second, 2, &keys[1]);
     introduce(first, second, &keys);
-    // Each device starts a handshake when it learns the other's endpoint, and then has nothing to send.
+    // Each device starts a handshake when it learns the other's endpoint, and then has nothing to
+    // send.
     std::thread::sleep(seconds(2));
     let before = (sent(first), sent(second));
     assert!(before.0 > 0 && before.0 < 1000, "{before:?}");
@@ -327,7 +330,8 @@ fn wg_quick_sets_device_up_and_down() {
             keys[peer - 1].public_key(),
         )
     };
-    // The second device routes all traffic through the tunnel, which needs fwmark and policy routing.
+    // The second device routes all traffic through the tunnel, which needs fwmark and policy
+    // routing.
     quick(first, "up", Some(text(1, "10.99.0.2/32, fd00:99::2/128")));
     let first_device = Device { machine: first, pid: pid(first) };
     quick(second, "up", Some(text(2, "0.0.0.0/0, ::/0")));

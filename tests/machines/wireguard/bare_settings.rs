@@ -1,5 +1,5 @@
-//! Settings of a bare device, compared with wireguard-go's answers to the same `wg` commands. A change of one peer
-//! does not affect the others.
+//! Settings of a bare device, compared with wireguard-go's answers to the same `wg` commands. A
+//! change of one peer does not affect the others.
 
 use std::collections::BTreeMap;
 
@@ -223,7 +223,8 @@ fn change_of_one_peer_keeps_sessions_of_others() {
         let step =
             format!("peer {} remove peer {} allowed-ips 10.99.0.1/32", public[0], new.public_key());
         wg_set(lab.machine(number), &[&step]);
-        // Until the peer answers a new handshake, packets use the old session, which the peer has deleted.
+        // Until the peer answers a new handshake, packets use the old session, which the peer has
+        // deleted.
         wait_for("a session under the new key", seconds(10), || {
             let ping = first.attempt("ping", &["-c1", "-W1", &format!("10.99.0.{number}")]);
             ping.status.success().then_some(())
@@ -232,8 +233,8 @@ fn change_of_one_peer_keeps_sessions_of_others() {
     assert!(handshakes(first)[&public[2]] > begun);
 }
 
-/// `wg` always writes the zone of a link-local endpoint as a name. It was looked up in a file that Landlock forbids,
-/// and all of `wg setconf` was refused.
+/// `wg` always writes the zone of a link-local endpoint as a name. It was looked up in a file that
+/// Landlock forbids, and all of `wg setconf` was refused.
 #[test]
 fn link_local_endpoint_accepts_interface_name() {
     let lab = Lab::new(1);

@@ -9,7 +9,8 @@ use crate::support::machine::Machine;
 use crate::support::tunnel::HUSHWIRE;
 use crate::support::{seconds, wait_for};
 
-/// A device in the background of a machine. It is not a child process, so it is killed by its process id.
+/// A device in the background of a machine. It is not a child process, so it is killed by its
+/// process id.
 pub(crate) struct Device<'lab> {
     pub(crate) machine: &'lab Machine,
     pub(crate) pid: Pid,

@@ -1,5 +1,6 @@
-//! wireguard-go and boringtun-cli as peers of `hushwire up` and `hushwire NAME`: either side initiates, with and
-//! without preshared key, through a rekey, with changing addresses, and with persistent keepalives alone.
+//! wireguard-go and boringtun-cli as peers of `hushwire up` and `hushwire NAME`: either side
+//! initiates, with and without preshared key, through a rekey, with changing addresses, and with
+//! persistent keepalives alone.
 
 use std::fmt::Write as _;
 use std::io::{Read, Write};
@@ -206,7 +207,8 @@ fn starts_roams_and_keeps(program: Program) {
     });
 }
 
-/// Moves the other program and then hushwire to a new address; each side follows the other's packets.
+/// Moves the other program and then hushwire to a new address; each side follows the other's
+/// packets.
 fn starts_and_roams(lab: &Lab, pair: &Pair<'_>, case: Case) {
     let (first, second) = (lab.machine(1), lab.machine(2));
     let (speaker, to) = pair.speaker(case.initiator);
@@ -214,7 +216,8 @@ fn starts_and_roams(lab: &Lab, pair: &Pair<'_>, case: Case) {
     ping(second, 1);
     let handshake = pair.ours.latest_handshake();
     assert!(handshake > 0, "{case:?}");
-    // hushwire starts a handshake when it hears nothing for 3 s, which a busy machine takes between two steps.
+    // hushwire starts a handshake when it hears nothing for 3 s, which a busy machine takes between
+    // two steps.
     let _pings = Pings::start(second, &overlay(1, Family::V4), millis(200));
 
     lab.move_to(2, "192.0.2.22");
@@ -243,7 +246,8 @@ fn keeps(pair: &Pair<'_>, case: Case) {
         (Initiator::Hushwire, _) => pair.theirs.received(),
     };
     let before = bytes();
-    // `hushwire up` sends keepalives itself, so others have no reason to; it starts a handshake every 3 s instead.
+    // `hushwire up` sends keepalives itself, so others have no reason to; it starts a handshake
+    // every 3 s instead.
     let what = format!("as many bytes as three keepalives have: {case:?}");
     wait_for(&what, seconds(10), || (bytes() >= before + 3 * 32).then_some(()));
     println!("{case:?}: session after {took:.0?}, then three keepalives");
@@ -289,8 +293,8 @@ fn transfer(from: &Machine, to: &Machine, address: &str, megabytes: usize) {
     println!("{} to {address}: {rate:.0} Mbit/s", from.name);
 }
 
-/// Sessions are renewed after 120 s (REKEY_AFTER_TIME). Sends five pings a second for 135 s: all are answered, and a
-/// new handshake has taken place.
+/// Sessions are renewed after 120 s (REKEY_AFTER_TIME). Sends five pings a second for 135 s: all
+/// are answered, and a new handshake has taken place.
 fn passes_a_rekey(initiator: Initiator) {
     let program = Program::WireguardGo;
     let lab = Lab::new(2);

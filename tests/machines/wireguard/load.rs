@@ -1,4 +1,5 @@
-//! Small datagrams during TCP transfers. Times are printed and not asserted, because the machine may be busy.
+//! Small datagrams during TCP transfers. Times are printed and not asserted, because the machine
+//! may be busy.
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
@@ -22,7 +23,8 @@ const ARRIVING: usize = 64;
 /// Runs a function while TCP streams fill the tunnel from left to right.
 fn beside_streams<T>(pair: &Pair, run: impl FnOnce() -> T) -> T {
     for machine in &pair.places {
-        // BBR ignores ECN marks and losses. A namespace may set CUBIC only if the host allows it; Reno is always allowed.
+        // BBR ignores ECN marks and losses. A namespace may set CUBIC only if the host allows it;
+        // Reno is always allowed.
         machine.sysctl("net/ipv4/tcp_congestion_control", "reno");
     }
     let listener = pair.places[1].listen("10.99.0.2:0").expect("cannot listen");
@@ -117,7 +119,8 @@ fn stop(pair: &Pair) {
     wait_for("a stopped process", seconds(5), || pair.devices[0].is_stopped().then_some(()));
 }
 
-/// All packets wait in the queue of the interface when the process continues, and the small one is the last.
+/// All packets wait in the queue of the interface when the process continues, and the small one is
+/// the last.
 #[test]
 fn small_datagram_overtakes_queued_large_packets() {
     let pair = Pair::new([HUSHWIRE; 2], "");
@@ -157,7 +160,8 @@ fn small_datagram_overtakes_queued_large_packets() {
     assert_eq!(lengths[0], 200 + 28, "{lengths:?}");
 }
 
-/// Datagrams of several peers arrive one by one. They must not wait for all that this machine sends.
+/// Datagrams of several peers arrive one by one. They must not wait for all that this machine
+/// sends.
 #[test]
 fn datagrams_arrive_before_many_small_packets_have_left() {
     let pair = Pair::new([HUSHWIRE; 2], "");

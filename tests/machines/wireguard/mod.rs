@@ -4,7 +4,8 @@
 //! - [`bare`]: a [`device`] under `wg`, `wg-quick` and `ip`; [`bare_settings`]: settings by `wg`
 //! - [`wg_set`]: changes by `wg set`, which hold until a reload
 //! - [`start`]: both ends start and send at the same moment
-//! - [`offload`]: all bytes and checksums of [`traffic`] between a [`pair`], with and without offloads, at every MTU
+//! - [`offload`]: all bytes and checksums of [`traffic`] between a [`pair`], with and without
+//!   offloads, at every MTU
 //! - [`load`]: small datagrams during TCP transfers
 
 mod bare;

@@ -1,4 +1,5 @@
-//! Checks every byte and every checksum of the traffic in `traffic.rs`, with and without offloads, at every MTU.
+//! Checks every byte and every checksum of the traffic in `traffic.rs`, with and without offloads,
+//! at every MTU.
 //!
 //! ```text
 //!     left                home1                home2              right             far
@@ -7,13 +8,14 @@
 //!      wg0 - - hushwire - - eth0 ---------- eth0 - - hushwire - - wg0
 //! ```
 //!
-//! tcpdump checks the packets at the interfaces of the overlay. With checksum offload, packets from a local socket
-//! and packets that hushwire has joined are captured with an incomplete checksum, the sum of the pseudo-header
-//! ([`judge`] checks it). Three tests also check the completed ones:
+//! tcpdump checks the packets at the interfaces of the overlay. With checksum offload, packets from
+//! a local socket and packets that hushwire has joined are captured with an incomplete checksum,
+//! the sum of the pseudo-header ([`judge`] checks it). Three tests also check the completed ones:
 //!
-//! - checksums that hushwire completes when it cuts packets: the receiver is wireguard-go and joins none;
-//! - checksums that the kernel completes for packets that hushwire has joined: the receiver forwards them to an
-//!   interface without offloads, and the kernel cuts them;
+//! - checksums that hushwire completes when it cuts packets: the receiver is wireguard-go and joins
+//!   none;
+//! - checksums that the kernel completes for packets that hushwire has joined: the receiver
+//!   forwards them to an interface without offloads, and the kernel cuts them;
 //! - without offloads at the TUN, packets from a local socket have complete checksums.
 
 use std::time::Instant;
@@ -25,8 +27,8 @@ use crate::support::tunnel::HUSHWIRE;
 use crate::wireguard::pair::{Pair, address, wg_set};
 use crate::wireguard::traffic::{End, exchange, stream_bytes};
 
-/// MTU of the overlay, MTU of the underlay, and endpoint of the second device. A sealed packet fills an Ethernet
-/// frame at MTU 1440 over IPv4, and at 1420 over IPv6.
+/// MTU of the overlay, MTU of the underlay, and endpoint of the second device. A sealed packet
+/// fills an Ethernet frame at MTU 1440 over IPv4, and at 1420 over IPv6.
 const CELLS: [(usize, usize, &str); 4] = [
     (1280, 1500, "192.0.2.2"),
     (1420, 1500, "[2001:db8::2]"),
@@ -67,7 +69,8 @@ fn run(what: &str, near: End<'_>, far: End<'_>, interfaces: [&str; 2], mtu: usiz
             let wrong = verdict.wrong.iter().take(3).collect::<Vec<_>>();
             assert!(wrong.is_empty(), "{what}, MTU {mtu}, at {name}: {wrong:#?}");
         }
-        // The number of packets depends on how many are joined. Their bytes show that all traffic was checked.
+        // The number of packets depends on how many are joined. Their bytes show that all traffic
+        // was checked.
         let bytes: usize = captured.raw().iter().map(Vec::len).sum();
         assert!(bytes > 2 * stream_bytes(), "{what}: only {bytes} bytes were captured");
         Seen { sent, came }
@@ -136,8 +139,8 @@ fn traffic_is_intact_without_underlay_offloads() {
     }
 }
 
-/// The kernel refuses to segment datagrams that exceed the MTU of the path (udp_send_skb() in net/ipv4/udp.c), so
-/// hushwire sends them one by one, in fragments.
+/// The kernel refuses to segment datagrams that exceed the MTU of the path (udp_send_skb() in
+/// net/ipv4/udp.c), so hushwire sends them one by one, in fragments.
 #[test]
 fn traffic_is_intact_if_sealed_packets_exceed_the_underlay_mtu() {
     let pair = Pair::new([HUSHWIRE; 2], "");

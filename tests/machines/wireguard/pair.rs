@@ -1,5 +1,5 @@
-//! Two connected devices, each with its overlay interface in a namespace without other interfaces. All packets there
-//! have passed the tunnel.
+//! Two connected devices, each with its overlay interface in a namespace without other interfaces.
+//! All packets there have passed the tunnel.
 //!
 //! ```text
 //!     left                home1                home2              right
@@ -48,7 +48,8 @@ impl Pair {
             let allowed = if index == 0 { format!("{allowed}{behind}") } else { allowed };
             let other = keys[1 - index].public_key();
             wg_set(home, &format!("{secret} peer {other} allowed-ips {allowed}"));
-            // wireguard-go notices an interface that goes up only in the namespace where it was made.
+            // wireguard-go notices an interface that goes up only in the namespace where it was
+            // made.
             home.ip("link set wg0 up");
             home.ip(&format!("link set wg0 netns {}", place.pid()));
             place.ip(&format!("addr add 10.99.0.{number}/24 dev wg0"));

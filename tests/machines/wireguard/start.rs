@@ -1,7 +1,9 @@
-//! Both ends start and send at the same moment, with 200 new pairs of tunnels, so that their handshakes cross.
+//! Both ends start and send at the same moment, with 200 new pairs of tunnels, so that their
+//! handshakes cross.
 //!
-//! wireguard-go stalls for 5 to 15 s in most of these starts: each end accepts the other's initiation and drops its
-//! own. With hushwire, the first packet of each end must arrive within a second.
+//! wireguard-go stalls for 5 to 15 s in most of these starts: each end accepts the other's
+//! initiation and drops its own. With hushwire, the first packet of each end must arrive within a
+//! second.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
@@ -31,16 +33,17 @@ fn first_packets_arrive_within_a_second_of_a_simultaneous_start() {
 
 fn rounds(count: u32) -> Vec<(Duration, Duration)> {
     let lab = Lab::new(2);
-    // Bind only once: a child process of another test has a copy of the socket until it executes its program, which
-    // would keep the port in use.
+    // Bind only once: a child process of another test has a copy of the socket until it executes
+    // its program, which would keep the port in use.
     let inboxes = [1, 2].map(|number| {
         lab.machine(number).udp(&format!("0.0.0.0:{PORT}")).expect("the port is free")
     });
     (0..count).map(|round| first_packets(&lab, &inboxes, round)).collect()
 }
 
-/// Starts a new pair. Each end sends a single packet as soon as its interface exists. Returns the time from the later
-/// send to the later arrival, and how long the tunnels have waited for a processor.
+/// Starts a new pair. Each end sends a single packet as soon as its interface exists. Returns the
+/// time from the later send to the later arrival, and how long the tunnels have waited for a
+/// processor.
 fn first_packets(lab: &Lab, inboxes: &[UdpSocket; 2], round: u32) -> (Duration, Duration) {
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let file = shared_file("", &identities);

@@ -1,7 +1,8 @@
 //! Traffic between two machines in which every byte is checked.
 //!
-//! The content is pseudo-random and known to both ends, so that every lost, duplicated, moved or changed byte is
-//! found. UDP datagrams are received before the next ones are sent, so that no queue overflows.
+//! The content is pseudo-random and known to both ends, so that every lost, duplicated, moved or
+//! changed byte is found. UDP datagrams are received before the next ones are sent, so that no
+//! queue overflows.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream, UdpSocket};
@@ -28,8 +29,8 @@ struct Stream {
     max_write_len: usize,
 }
 
-/// Concurrent streams, each in both directions. Their lengths are not multiples of a segment, so that FIN arrives in
-/// the middle of one.
+/// Concurrent streams, each in both directions. Their lengths are not multiples of a segment, so
+/// that FIN arrives in the middle of one.
 const STREAMS: [Stream; 5] = [
     Stream { bytes: 400_009, max_write_len: 65_536 },
     Stream { bytes: 150_001, max_write_len: 3000 },

@@ -1,4 +1,5 @@
-//! `wg set` for an interface of `hushwire up`: what it changes holds until the next reload, also if the worker crashes.
+//! `wg set` for an interface of `hushwire up`: what it changes holds until the next reload, also if
+//! the worker crashes.
 
 use hushwire::tunnel::PrivateKey;
 use nix::sys::signal::{Signal, kill};

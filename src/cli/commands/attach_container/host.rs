@@ -87,7 +87,8 @@ impl Host {
                 });
                 match kept {
                     None => transaction.restart().map_err(|error| self.with_log(&error))?,
-                    // Unlike a restart, a reload keeps the tunnel up if the new file cannot work here.
+                    // Unlike a restart, a reload keeps the tunnel up if the new file cannot work
+                    // here.
                     Some(status) if needs_reload(&status) => {
                         transaction.reload().map_err(|error| self.explain_reload(&error))?
                     }
@@ -290,9 +291,11 @@ impl Host {
         let _ = fs::remove_file(state_file(&self.config.path, LEAVING));
     }
 
-    /// Removes the firewall table from a container that hushwire has left, where `strict` would go on blocking its gossip.
+    /// Removes the firewall table from a container that hushwire has left, where `strict` would go
+    /// on blocking its gossip.
     ///
-    /// `followed` is what hushwire follows now, which may be the same container under another selector.
+    /// `followed` is what hushwire follows now, which may be the same container under another
+    /// selector.
     fn clean_up(&self, left: Option<&Netns>, followed: Option<&Netns>) {
         if left == followed {
             return;
@@ -310,7 +313,8 @@ impl Host {
     }
 }
 
-/// Returns the container that a killed command was about to leave, for the service with this configuration file.
+/// Returns the container that a killed command was about to leave, for the service with this
+/// configuration file.
 pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
     Netns::parse(&fs::read_to_string(state_file(config, LEAVING)).ok()?, socket).ok()
 }
@@ -327,7 +331,8 @@ fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
         && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
 }
 
-/// Returns true if the file has changed, or has been restored after a reload that hushwire still reports as refused.
+/// Returns true if the file has changed, or has been restored after a reload that hushwire still
+/// reports as refused.
 fn needs_reload(status: &DaemonState) -> bool {
     Drift::detect(status, None).is_some()
         || status.configuration.as_ref().is_some_and(|running| !running.reload_successful)

@@ -1,4 +1,5 @@
-//! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may follow a container.
+//! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may
+//! follow a container.
 //!
 //! They never create, stop or change a container. They print the lines that its definition needs.
 
@@ -216,7 +217,8 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
         )));
     };
 
-    // With an invalid file, hushwire would restart with its last good one, and ignore the container.
+    // With an invalid file, hushwire would restart with its last good one, and ignore the
+    // container.
     let path = std::path::absolute(path).map_err(refusal)?;
     let (config, keys) = loader::parse(&parser::read_shared(&path)?, &path, &environment.config)?;
     if unit.is_driver() || config.docker_plugin {
@@ -475,7 +477,8 @@ fn describe(
     format!("{result}: {state}")
 }
 
-/// Returns what to add to the container's definition, and when to deploy that; empty if it has everything.
+/// Returns what to add to the container's definition, and when to deploy that; empty if it has
+/// everything.
 fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let mut launcher = vec!["exec".to_owned()];
     if !container.details.is_on_host_network() {

@@ -14,7 +14,8 @@ use super::protocol::{IPV4_POOL, IPV6_POOL, NewEndpoint, Request};
 use super::{Endpoint, SANDBOXES};
 use crate::config::model::Config;
 
-/// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in libnetwork).
+/// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in
+/// libnetwork).
 const CONNECTED: u8 = 1;
 /// Maximum length of the prefix of an interface name. A name has at most 15 bytes, and Docker
 /// appends at least one digit.

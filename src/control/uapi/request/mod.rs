@@ -49,7 +49,8 @@ pub enum Errno {
 impl Errno {
     /// Returns the number for the `errno` line.
     ///
-    /// It is negative, as in wireguard-go: otherwise, `wg set` does not print the name of the error.
+    /// It is negative, as in wireguard-go: otherwise, `wg set` does not print the name of the
+    /// error.
     pub fn code(self) -> i32 {
         match self {
             Errno::Invalid => -libc::EINVAL,

@@ -255,7 +255,8 @@ fn peer_with_130_560_allowed_ips_is_parsed_in_linear_time() {
     assert!(at_once < 4 * in_parts, "{at_once:?} for one request, {in_parts:?} for 255 short ones");
 }
 
-/// Returns the CPU time for a peer with this many allowed IPs. Waiting for a busy machine does not count.
+/// Returns the CPU time for a peer with this many allowed IPs. Waiting for a busy machine does not
+/// count.
 fn cpu_time_to_parse(count: usize) -> Duration {
     let mut text = format!("public_key={KEY}");
     for n in 0..count / 2 {

@@ -57,7 +57,8 @@ impl LastKnownGood {
     /// Replaces the copy with a configuration that works.
     ///
     /// # Errors
-    /// The configuration was not copied. An older copy is then deleted, unless its directory is not writable.
+    /// The configuration was not copied. An older copy is then deleted, unless its directory is not
+    /// writable.
     pub fn write(&self, text: &str) -> io::Result<()> {
         let hidden = strict::hide(text);
 

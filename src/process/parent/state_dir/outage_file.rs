@@ -49,7 +49,8 @@ impl OutageFile {
         self.file.as_ref()
     }
 
-    /// Records that hushwire stops. The worker must have exited, or its next heartbeat overwrites this.
+    /// Records that hushwire stops. The worker must have exited, or its next heartbeat overwrites
+    /// this.
     pub(crate) fn end(&self) {
         self.write(RunState::Stopped);
     }

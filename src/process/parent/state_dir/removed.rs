@@ -1,7 +1,7 @@
 //! The overlay addresses of removed machines, in a file next to the last good configuration.
 //!
-//! Alertmanager remembers a member for hours, and keeps sending to it. Traffic to these addresses must never be sent
-//! unencrypted, even after a reboot.
+//! Alertmanager remembers a member for hours, and keeps sending to it. Traffic to these addresses
+//! must never be sent unencrypted, even after a reboot.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -62,7 +62,8 @@ impl Removed {
         last_known_good.path().with_extension("removed")
     }
 
-    /// Returns the addresses in the file. An unreadable file counts as empty, and `hushwire up` warns of it.
+    /// Returns the addresses in the file. An unreadable file counts as empty, and `hushwire up`
+    /// warns of it.
     pub fn listed(last_known_good: &LastKnownGood) -> Vec<IpNet> {
         read(&Self::path_beside(last_known_good))
             .unwrap_or_default()
@@ -110,7 +111,8 @@ impl Removed {
     /// Writes the list, unless the file is up to date.
     ///
     /// # Errors
-    /// Fails if the directory is not writable. The list in memory then applies until the process exits.
+    /// Fails if the directory is not writable. The list in memory then applies until the process
+    /// exits.
     pub(crate) fn write(&mut self) -> io::Result<()> {
         // An unreadable file counts as empty, so it is replaced only if there is an address to
         // save. `update` has already warned of it.

@@ -1,8 +1,9 @@
 //! Resolves the host names of endpoints at the start, and again whenever an endpoint's transport
 //! (UDP or TCP) does not reach the peer.
 //!
-//! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use while the name server
-//! is unreachable. The device gets all addresses of a peer, and tries them in turn.
+//! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use
+//! while the name server is unreachable. The device gets all addresses of a peer, and tries them in
+//! turn.
 
 use std::collections::HashSet;
 use std::io;

@@ -1,4 +1,5 @@
-//! The worker's side of the underlay: endpoints, DNS, source ports, uplinks, the path MTU and the TCP fallback.
+//! The worker's side of the underlay: endpoints, DNS, source ports, uplinks, the path MTU and the
+//! TCP fallback.
 //!
 //! It supplies the device with sockets and addresses. The device chooses among them.
 

@@ -1,4 +1,5 @@
-//! Detects that the route to a peer has moved to another interface, such as when the default route changes.
+//! Detects that the route to a peer has moved to another interface, such as when the default route
+//! changes.
 //!
 //! hushwire replies from the local address at which the peer's datagrams arrive. After the route
 //! moves to another uplink, that source address is unroutable there, but the peer keeps sending to
@@ -33,7 +34,8 @@ impl Uplinks {
         Self { kernel: Netlink::route().ok(), fwmark, seen: HashMap::new() }
     }
 
-    /// Returns the peers whose egress interface has changed since the last call, and differs from their ingress interface.
+    /// Returns the peers whose egress interface has changed since the last call, and differs from
+    /// their ingress interface.
     ///
     /// `has_changed` is false if the machine has the same routes as at the last call.
     pub(super) fn moved(

@@ -45,7 +45,8 @@ impl Backoff {
         self.left(now).is_zero()
     }
 
-    /// Returns the time until the next attempt. The delay is half as long as the failures have lasted.
+    /// Returns the time until the next attempt. The delay is half as long as the failures have
+    /// lasted.
     pub(super) fn left(&self, now: Instant) -> Duration {
         let Some(Failures { first, last }) = self.failures else { return Duration::ZERO };
         let max = if self.is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };

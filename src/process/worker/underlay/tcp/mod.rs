@@ -1,7 +1,8 @@
 //! The TCP fallback: connections to peers that carry datagrams while UDP is blocked.
 //!
-//! This machine connects to each peer that has a TCP endpoint, and keeps the connection open while UDP works. So
-//! failover needs no new connection, and both ends use it to learn in which direction UDP fails.
+//! This machine connects to each peer that has a TCP endpoint, and keeps the connection open while
+//! UDP works. So failover needs no new connection, and both ends use it to learn in which direction
+//! UDP fails.
 
 mod backoff;
 
@@ -177,7 +178,8 @@ impl Dialer {
         }
     }
 
-    /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on it.
+    /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on
+    /// it.
     async fn connect_and_carry(&mut self, packets: &Commands, mut round: Vec<SocketAddr>) -> bool {
         // Try the address of the previous connection last, because its port may accept connections
         // without leading to the peer.
@@ -195,7 +197,8 @@ impl Dialer {
         }
     }
 
-    /// Dials the addresses in turn, without waiting for silent ones, and returns the first connection.
+    /// Dials the addresses in turn, without waiting for silent ones, and returns the first
+    /// connection.
     async fn connect_any(
         &mut self,
         packets: &Commands,
@@ -233,7 +236,8 @@ impl Dialer {
         first_of(&mut attempts).await
     }
 
-    /// Begins a connection, with a socket from the parent: setting a firewall mark needs a capability.
+    /// Begins a connection, with a socket from the parent: setting a firewall mark needs a
+    /// capability.
     async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // Discard sockets that arrived too late for an earlier attempt. They may be of the other
         // address family.
@@ -302,7 +306,8 @@ struct Unauthenticated(Arc<Mutex<HashMap<IpAddr, usize>>>);
 struct Permit(Unauthenticated, IpAddr);
 
 impl Unauthenticated {
-    /// Accepts the next connection, and closes those of a source over its limit, to leave room for others.
+    /// Accepts the next connection, and closes those of a source over its limit, to leave room for
+    /// others.
     fn accept(
         &self,
         listener: &TcpListener,
