@@ -29,7 +29,7 @@ readonly PARTS='
   timed               default  programs,build            the tests that need an idle machine
   other-suites        default  programs,build            small suites that need namespaces or programs
   virtual-time        default  -                         tests/time
-  format              default  -                         rustfmt
+  format              default  -                         rustfmt, and the width of comments
   lints               default  programs                  shellcheck and clippy
   manifests           default  programs                  the types of the Kubernetes examples
   units-and-manual    default  programs,build            systemd-analyze and mandoc
@@ -324,7 +324,13 @@ part_more_programs() {
 
 part_format() {
   rust_component fmt || return 1
-  cargo fmt --check && cargo fmt --all --check --manifest-path tests/Cargo.toml
+  cargo fmt --check && cargo fmt --all --check --manifest-path tests/Cargo.toml && comments_fit
+}
+
+# rustfmt wraps comments only with an unstable option, and then skips those in macros and diagrams.
+comments_fit() {
+  LC_ALL=C.UTF-8 grep --recursive --include '*.rs' --exclude-dir target --line-number --perl-regexp '^(?=\s*//).{101}' src tests
+  (($? == 1)) || { echo 'wrap these comments at 100 columns' && return 1; }
 }
 
 # --all-targets omits the suites with `test = false`, and overrides --test.
