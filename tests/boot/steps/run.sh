@@ -39,7 +39,7 @@ run_new_cluster() {
   member_stays second_container_has_no_tunnel
   on_each type_pod_block block:run-check
   nothing_is_lost
-  test_alert_arrives
+  test_alert_pages_once
 
   on_each delete_our_lines
   restart_in_order "$(guide_block block:run-restart)"
@@ -76,6 +76,19 @@ run_host_network() {
 
   on_each restore_old_file
   roll_back_pod_cluster "$(guide_block block:run-host-restore)"
+}
+
+run_migration() {
+  with_live_members start_own_project
+  prepare_tunnels
+  sed -i /^strict/d "$work/hushwire.toml"
+  on_each copy_shared_file
+  on_each deploy_without_storage listen
+  on_each deploy_without_storage advertise
+  on_each deploy_without_storage
+  reset_capture
+  on_each type_pod_block block:run-check
+  stays_encrypted
 }
 
 run_third_machine() {
@@ -268,6 +281,13 @@ runs_alone_after() {
   has_no_foreign_advice
 }
 
+# The second member would page after its peer timeout of 15 s.
+test_alert_pages_once() {
+  on_each test_alert_arrives
+  sleep 20
+  [[ $(pages | grep --count HushwireTest) == 1 ]] || fail "the test alert was paged at $(senders HushwireTest)"
+}
+
 has_clean_log() {
   type_in "docker logs $(alertmanager_container)"
   said 'Alertmanager joins the overlay'
@@ -302,6 +322,13 @@ prepare_project() {
 
 prepare_own_project() {
   changed_project | sed '/^    ports:$/a \      - 9093:9093' | try_new_file
+}
+
+# deploy_without_storage [STEP]: one round of --migrate. The member's storage ends with its container.
+deploy_without_storage() {
+  changed_project | sed -e 's#--storage.path=/alertmanager#--storage.path=/tmp/data#' -e "s/ run,/&${1:+ --migrate=$1,}/" \
+    -e "/^    ports:$/a \      - 9093:9093${1:+\n      - 9094:9094\n      - 9094:9094/udp}" >"$tree$COMPOSE_FILE"
+  survives type_pod_block block:run-up
 }
 
 start_host_project() {
