@@ -58,7 +58,8 @@ impl<'lab> Host<'lab> {
         [init, self.tunnel.hushwire("check", &[]), self.tunnel.hushwire("reload", &[])].map(
             |output| {
                 assert!(output.status.success(), "{output:?}");
-                words(&output.stderr)
+                // `init` prints its notes as TOML comments.
+                words(&output.stderr).replace(" # ", " ")
             },
         )
     }
