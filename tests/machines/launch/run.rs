@@ -226,7 +226,8 @@ fn nothing_starts_unless_the_user_can_be_changed() {
 #[test]
 fn signals_reach_only_the_command_and_ctrl_c_does_so_once() {
     let lab = Lab::new(1);
-    let host = Host::new(&lab).behind(&["setsid"]);
+    // A background job inherits SIGINT as ignored, and a shell could not trap it then.
+    let host = Host::new(&lab).behind(&["setsid", "env", "--default-signal=INT"]);
     let mut run =
         host.start_script("for s in INT HUP USR1 ALRM; do trap \"echo got SIG$s\" $s; done");
     let tunnel = child(&run, "--watch");
