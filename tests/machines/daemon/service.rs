@@ -89,17 +89,7 @@ impl<'lab> Setup<'lab> {
         process.signal(Signal::SIGHUP);
         self.manager.wait_for("RELOADING=1", seconds(5));
         if let Some(signal) = signal {
-            let children = format!("/proc/{0}/task/{0}/children", process.id());
-            let (starting, _) = wait_for("another worker", seconds(5), || {
-                let children = fs::read_to_string(&children).expect("it runs");
-                // Between fork and exec, it would stop the parent as well.
-                let has_begun = |child: &&str| {
-                    let command = fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
-                    *child != worker && command.starts_with(b"hushwire\0worker")
-                };
-                children.split_whitespace().find(has_begun)?.parse().ok()
-            });
-            kill(Pid::from_raw(starting), signal).expect("it reads its keys");
+            kill(starting_worker(process, &worker), signal).expect("it reads its keys");
         }
         let ready = self.manager.wait_for("READY=1", seconds(60));
         assert_eq!(ready, "READY=1\nSTATUS=hush0: 1 of 1 peers up; reload refused, see the log");
@@ -116,6 +106,22 @@ impl<'lab> Setup<'lab> {
     fn ping(&self) {
         self.lab.machine(1).wait_for_echo(&overlay(2, Family::V4));
     }
+}
+
+/// Waits for the worker that a reload starts. `active` is the process id of the current worker.
+#[track_caller]
+fn starting_worker(parent: &Process, active: &str) -> Pid {
+    let children = format!("/proc/{0}/task/{0}/children", parent.id());
+    let (starting, _) = wait_for("another worker", seconds(5), || {
+        let children = fs::read_to_string(&children).expect("it runs");
+        // Wait for the exec: until then, a SIGSTOP for the child would block the parent as well.
+        let has_begun = |child: &&str| {
+            let command = fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
+            *child != active && command.starts_with(b"hushwire\0worker")
+        };
+        children.split_whitespace().find(has_begun)?.parse().ok()
+    });
+    Pid::from_raw(starting)
 }
 
 const ALL_STORED: [(&str, usize); 4] = [("endpoints", 1), ("tun", 1), ("udp4", 1), ("udp6", 1)];
@@ -299,8 +305,12 @@ fn every_reload_ends_and_a_refused_one_changes_nothing() {
     }
 
     // A reload takes the place of an earlier one that is under way.
+    let worker = setup.status().worker_pid.to_string();
     process.signal(Signal::SIGHUP);
     setup.manager.wait_for("RELOADING=1", seconds(5));
+    // The parent sends RELOADING=1 before it reads the file. Only the new worker proves that the
+    // file has been read, and may be overwritten.
+    starting_worker(&process, &worker);
     setup.write("[interface]\nmtu = 1300", &good);
     process.signal(Signal::SIGHUP);
     let ready = setup.manager.wait_for("READY=1", seconds(60));
