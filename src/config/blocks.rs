@@ -231,7 +231,7 @@ fn compare_addresses(blocks: &[Block<'_>]) {
 
 /// Returns true if versions 0.1 and 0.2 refuse the endpoints of a block.
 pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
-    // Those versions accept neither a list nor `tcp:`. A list with one entry is recognized by its
+    // 0.1 and 0.2 accept neither a list nor `tcp:`. A list with one entry is recognized by its
     // offsets: the entry starts later than the value as a whole.
     let place = block.section.place(endpoint::KEY);
     block.endpoints.len() > 1

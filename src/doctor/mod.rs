@@ -2,8 +2,8 @@
 //! a few seconds.
 //!
 //! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need
-//! active probes or another process. It states what it observed, names a cause only with evidence,
-//! and passes only what it has checked.
+//! active probes or another process. Each check states its observation, and names a cause only if
+//! there is evidence for it. A check that could not run is never reported as passed.
 //!
 //! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is
 //! explained already.

@@ -334,8 +334,8 @@ pub(crate) fn own_member(config: &Config) -> Option<Member> {
     })
 }
 
-/// Returns why the members that answer on the overlay are not one cluster. Those that do not answer
-/// are ignored.
+/// Returns why the members that answer on the overlay are not one cluster. A member that does not
+/// answer is ignored.
 ///
 /// `members` must begin with this machine's member. Call this in that member's network namespace.
 pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// zero.
 const SYN_TOS: u8 = 0x20;
 
-/// What the probes have shown about one peer.
+/// The result of probing one peer.
 #[derive(Debug)]
 pub(super) enum Verdict {
     Passes,

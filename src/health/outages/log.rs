@@ -107,7 +107,7 @@ fn lock(entries: &Mutex<Option<Entries>>) -> MutexGuard<'_, Option<Entries>> {
     entries.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes the changed slots, without holding the lock. Those that fail, as on a full disk, are
+/// Writes the changed slots, without holding the lock. A failed write, as on a full disk, is
 /// retried with the next heartbeat.
 fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
     let changes = lock(entries).as_mut().map(Entries::take_changes).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! What the kernel tells the parent about the local Alertmanager: that it has started, or gossips
-//! outside the overlay.
+//! Watches the local Alertmanager through the kernel. The parent learns when Alertmanager has
+//! started, and when it gossips outside the overlay.
 
 use std::time::Duration;
 
