@@ -56,6 +56,13 @@ unit() {
   succeeds systemctl daemon-reload
 }
 
+# Starts neighbour.service, a program other than Alertmanager that listens on the gossip port.
+start_neighbour() {
+  unit neighbour <<<'ExecStart=/usr/bin/perl -MIO::Socket::INET -e "sleep for IO::Socket::INET->new(LocalPort => 9094, Listen => 9)"'
+  restart neighbour
+  until_true 60 on sh -c 'ss -Hltnp | grep perl' || fail 'the neighbour does not listen'
+}
+
 # shellcheck disable=SC2120 # the steps pass the argument
 main_pid() {
   on systemctl show --value --property MainPID "${1:-hushwire}"

@@ -140,9 +140,8 @@ failed_attach() {
   forget closed
 
   # Another program has the gossip port.
-  unit neighbour <<<'ExecStart=/usr/bin/perl -MIO::Socket::INET -e "sleep for IO::Socket::INET->new(LocalPort => 9094, Listen => 9)"'
+  start_neighbour
   unit plain <<<"ExecStart=/usr/local/bin/am $BASICS --cluster.listen-address="
-  restart neighbour
   restart plain
   listens 0.0.0.0:9094
   before=$(main_pid plain)

@@ -154,7 +154,15 @@ attach_on_host_network() {
   succeeds hushwire attach docker:on-host
   said 'it shares hush0 with the host'
   said ' exec -- /bin/alertmanager'
+  has_not_said 'the gossip port is not free'
   [[ ! -e $tree$NETNS_FILE && ! -e $tree$DROP_INS ]] || fail 'the selector or the drop-in stays'
+
+  start_neighbour
+  succeeds hushwire attach docker:on-host
+  said 'neighbour.service) listens on 0.0.0.0:9094'
+  said 'set `[gossip] port`'
+  succeeds systemctl stop neighbour
+
   keeps_service succeeds hushwire detach docker:typo
   said 'is not attached'
   succeeds docker rm --force on-host
