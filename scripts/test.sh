@@ -624,14 +624,19 @@ part_machines() {
 }
 
 machines() {
-  local name skipped=(timed:: notified_once "${SLOW[@]}")
+  local skipped=(timed:: notified_once "${SLOW[@]}")
   # Building boringtun-cli takes longer than its tests.
   if includes all; then crate boringtun-cli "$BORINGTUN" || return 1; else skipped+=(boringtun); fi
-  if ((EUID != 0)); then
-    for name in "${!ROOT_ONLY[@]}"; do not_run "${ROOT_ONLY[$name]}" "$name"; done
-    skipped+=("${!ROOT_ONLY[@]}")
-  fi
+  skip_root_only
   has_quick_tests && run_tests --test machines -- --test-threads=12 --show-output "${skipped[@]/#/--skip=}"
+}
+
+# For an ordinary user, names the tests that need root, and adds them to the caller's $skipped.
+skip_root_only() {
+  local name
+  ((EUID != 0)) || return 0
+  for name in "${!ROOT_ONLY[@]}"; do not_run "${ROOT_ONLY[$name]}" "$name"; done
+  skipped+=("${!ROOT_ONLY[@]}")
 }
 
 quick_machines() {
@@ -685,9 +690,10 @@ suites() {
 
 # The tests that claim a time. Nothing else runs beside them, and they mostly wait.
 part_timed() {
-  local suites=(--test running)
+  local suites=(--test running) skipped=()
+  skip_root_only
   if has_tun; then suites+=(--test machines); else not_run 'access to /dev/net/tun' 'the timed tests of machines'; fi
-  run_tests "${suites[@]}" -- --test-threads=3 --show-output timed::
+  run_tests "${suites[@]}" -- --test-threads=3 --show-output "${skipped[@]/#/--skip=}" timed::
 }
 
 part_newer_timed() {

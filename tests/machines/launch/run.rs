@@ -244,34 +244,6 @@ fn signals_reach_only_the_command_and_ctrl_c_does_so_once() {
 }
 
 #[test]
-fn peer_gets_the_leave_after_a_stop_a_crash_and_the_death_of_the_supervisor() {
-    let lab = Lab::new(2);
-    let host = Host::new(&lab);
-    let (_tunnel, mut peer) = host.start_peer(&lab);
-    for event in ["stop", "crash", "death"] {
-        let mut member = host.start();
-        peer.wait_for_members(&members(2, Family::V4), seconds(40));
-        member.wait_until_it_answers();
-        // The tunnel learns the member's name from its gossip.
-        member.wait_for_answered_probe();
-        let run = member.process();
-        let (tunnel, alertmanager) = (child(run, "--watch"), child(run, "--storage.path"));
-
-        match event {
-            "stop" => run.signal(Signal::SIGINT),
-            "crash" => kill(alertmanager, Signal::SIGKILL).unwrap(),
-            _ => run.signal(Signal::SIGKILL),
-        }
-        let (status, _) = wait_for("the supervisor's exit", seconds(30), || run.ended());
-        assert_eq!(status.into_raw(), if event == "stop" { 0 } else { libc::SIGKILL }, "{event}");
-        wait_for_exit(alertmanager);
-        wait_for_exit(tunnel);
-        assert_eq!(run.log().contains("exiting gracefully"), event != "crash", "{event}");
-        assert_has_left(&mut peer);
-    }
-}
-
-#[test]
 fn killed_tunnel_is_restarted_and_a_hung_one_is_killed_at_the_stop() {
     let lab = Lab::new(2);
     let host = Host::new(&lab);
@@ -444,4 +416,41 @@ fn lost_key_and_missing_capability_are_named_after_a_good_start() {
     logs(member.process(), "waiting for a fix");
     assert!(!member.process().log().contains("last good"));
     Host { prefix: vec![], ..host }.doctor_says("without CAP_KILL");
+}
+
+/// The tunnel stays for only a second or two to send the leave, which a busy machine can miss.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn peer_gets_the_leave_after_a_stop_a_crash_and_the_death_of_the_supervisor() {
+        let lab = Lab::new(2);
+        let host = Host::new(&lab);
+        let (_tunnel, mut peer) = host.start_peer(&lab);
+        for event in ["stop", "crash", "death"] {
+            let mut member = host.start();
+            peer.wait_for_members(&members(2, Family::V4), seconds(40));
+            member.wait_until_it_answers();
+            // The tunnel learns the member's name from its gossip.
+            member.wait_for_answered_probe();
+            let run = member.process();
+            let (tunnel, alertmanager) = (child(run, "--watch"), child(run, "--storage.path"));
+
+            match event {
+                "stop" => run.signal(Signal::SIGINT),
+                "crash" => kill(alertmanager, Signal::SIGKILL).unwrap(),
+                _ => run.signal(Signal::SIGKILL),
+            }
+            let (status, _) = wait_for("the supervisor's exit", seconds(30), || run.ended());
+            assert_eq!(
+                status.into_raw(),
+                if event == "stop" { 0 } else { libc::SIGKILL },
+                "{event}"
+            );
+            wait_for_exit(alertmanager);
+            wait_for_exit(tunnel);
+            assert_eq!(run.log().contains("exiting gracefully"), event != "crash", "{event}");
+            assert_has_left(&mut peer);
+        }
+    }
 }

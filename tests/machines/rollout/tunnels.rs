@@ -3,11 +3,11 @@
 use std::thread;
 
 use crate::rollout::old_cluster::tls_flag;
-use crate::support::Scratch;
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::filter;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, seconds, wait_for};
 
 const PASSED: &str = "hush0 is up; 1 of 1 peers are up; no firewall blocks the gossip port\n";
 
@@ -36,32 +36,16 @@ fn open_tunnels_pass_whatever_listens() {
 
 /// The rule is newer than the last probe of the running hushwire.
 #[test]
-fn firewall_fails_the_check_on_both_machines_until_it_is_opened() {
+fn inbound_firewall_fails_the_check_on_both_machines_until_it_is_opened() {
     let cases = [
-        (Members::None, "input", "iifname hush0 ct state new drop"),
-        (Members::None, "input", "iifname hush0 ct state new reject"),
-        (Members::None, "output", "oifname hush0 ct state new drop"),
-        (Members::None, "output", "oifname hush0 ct state new reject"),
-        (Members::Tls, "input", "iifname hush0 ct state new drop"),
-        (Members::Tls, "input", "iifname hush0 tcp dport 9094 reject with tcp reset"),
-        (
-            Members::Plaintext,
-            "input",
-            "iifname hush0 ct state new reject with icmpx admin-prohibited",
-        ),
+        (Members::None, "ct state new drop"),
+        (Members::None, "ct state new reject"),
+        (Members::Tls, "ct state new drop"),
+        (Members::Tls, "tcp dport 9094 reject with tcp reset"),
+        (Members::Plaintext, "ct state new reject with icmpx admin-prohibited"),
     ];
-    at_once(cases, |(members, hook, rule)| {
-        with_pair(members, Family::V4, |tunnels| {
-            filter(tunnels[1].machine(), hook, rule);
-            at_once(tunnels, |tunnel| {
-                let said = fails(tunnel, rule);
-                let is_named = ["a firewall on machine2", "allow hush0", "get no response"];
-                assert!(is_named.iter().any(|text| said.contains(text)), "{rule}: {said}");
-            });
-
-            tunnels[1].machine().run("nft", &["delete table inet host"]);
-            assert_eq!(passes(&tunnels[0]), PASSED, "{rule}");
-        });
+    at_once(cases, |(members, rule)| {
+        fails_until_opened(members, "input", &format!("iifname hush0 {rule}"));
     });
 }
 
@@ -78,9 +62,7 @@ fn rule_for_one_protocol_fails_the_check_on_the_peer() {
     at_once(cases, |(members, rule, protocol, observed)| {
         with_pair(members, Family::V4, |tunnels| {
             filter(tunnels[1].machine(), "input", &format!("iifname hush0 {rule}"));
-            let said = fails(&tunnels[0], rule);
-            let expected = format!("{protocol} to 10.99.0.2:9094 {observed}");
-            assert!(said.contains(&expected), "{rule}: {said}");
+            fails(&tunnels[0], rule, &[&format!("{protocol} to 10.99.0.2:9094 {observed}")]);
         });
     });
 }
@@ -97,8 +79,7 @@ fn every_peer_of_the_file_must_be_up_and_allowed_to_gossip() {
     ] {
         tunnels[0].write_config(&shared_file(head, &identities[..count]));
         assert!(!reloads || tunnels[0].hushwire("reload", &[]).status.success());
-        let said = fails(&tunnels[0], expected);
-        assert!(said.contains(expected), "{said}");
+        fails(&tunnels[0], expected, &[expected]);
     }
 }
 
@@ -110,8 +91,7 @@ fn only_a_container_accepts_a_peer_that_has_no_interface_yet() {
     let mut first = Tunnel::start(lab.machine(1), &identities[0], &on_host);
     let _second = Tunnel::start(lab.machine(2), &identities[1], &in_container);
     wait_for_peer(&first);
-    let said = fails(&first, "no interface");
-    assert!(said.contains("the overlay interface is not up on machine2"), "{said}");
+    fails(&first, "no interface", &["the overlay interface is not up on machine2"]);
 
     lab.machine(1).ip("netns add am");
     lab.machine(1).ip("-n am link set lo up");
@@ -123,6 +103,32 @@ fn only_a_container_accepts_a_peer_that_has_no_interface_yet() {
 
     lab.machine(2).ip("netns add am");
     assert_eq!(passes(&first), PASSED);
+}
+
+/// machine1 depends on machine2's periodic probes here, and waits only a fixed time for them.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn outbound_firewall_fails_the_check_on_both_machines_until_it_is_opened() {
+        at_once(["drop", "reject"], |verdict| {
+            let rule = format!("oifname hush0 ct state new {verdict}");
+            fails_until_opened(Members::None, "output", &rule);
+        });
+    }
+}
+
+/// Asserts that a firewall rule on machine2 fails the check on both machines, until it is deleted.
+fn fails_until_opened(members: Members, hook: &str, rule: &str) {
+    with_pair(members, Family::V4, |tunnels| {
+        filter(tunnels[1].machine(), hook, rule);
+        at_once(tunnels, |tunnel| {
+            fails(tunnel, rule, &["a firewall on machine2", "allow hush0", "get no response"]);
+        });
+
+        tunnels[1].machine().run("nft", &["delete table inet host"]);
+        assert_eq!(passes(&tunnels[0]), PASSED, "{rule}");
+    });
 }
 
 /// Runs a test with two connected machines, whose members have not moved to the overlay.
@@ -155,14 +161,19 @@ fn passes(tunnel: &Tunnel<'_>) -> String {
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
-/// Returns the error of a failed check.
+/// Asserts that the check fails, with one of the expected texts.
+///
+/// On a busy machine, the error can be a late reply instead. The check is then repeated, but it
+/// must never pass.
 #[track_caller]
-fn fails(tunnel: &Tunnel<'_>, case: &str) -> String {
-    let output = tunnel.hushwire("wait", &["--tunnels", "--timeout", "5"]);
-    assert_eq!(output.status.code(), Some(1), "{case}: {output:?}");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    print!("{case}: {said}");
-    said
+fn fails(tunnel: &Tunnel<'_>, case: &str, expected: &[&str]) {
+    wait_for(&format!("one of {expected:?}"), seconds(60), || {
+        let output = tunnel.hushwire("wait", &["--tunnels", "--timeout", "5"]);
+        assert_eq!(output.status.code(), Some(1), "{case}: {output:?}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        print!("{case}: {said}");
+        expected.iter().find(|text| said.contains(**text))
+    });
 }
 
 /// Runs the cases concurrently, because each of them mostly waits.
