@@ -17,7 +17,14 @@ use super::process::{Process, finish, need, succeed};
 use super::{seconds, wait_for};
 
 /// The script of the holder: `cat` ends when the pipe from the test closes.
-const HOLD: &str = "mount -t tmpfs machine /run && ip link set lo up && echo held && exec cat";
+///
+/// It hides the host's /var/lib/hushwire, which the launcher reads despite `$STATE_DIRECTORY`.
+const HOLD: &str = "set -e
+    mount -t tmpfs machine /run
+    [ ! -d /var/lib/hushwire ] || mount -t tmpfs -o mode=755 machine /var/lib/hushwire
+    ip link set lo up
+    echo held
+    exec cat";
 
 /// Seconds after which a command is killed, because it hangs. None takes nearly as long, on a busy
 /// machine either.
