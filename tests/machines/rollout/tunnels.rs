@@ -3,11 +3,11 @@
 use std::thread;
 
 use crate::rollout::old_cluster::tls_flag;
+use crate::support::Scratch;
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::filter;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
-use crate::support::{Scratch, seconds, wait_for};
 
 const PASSED: &str = "hush0 is up; 1 of 1 peers are up; no firewall blocks the gossip port\n";
 
@@ -162,18 +162,12 @@ fn passes(tunnel: &Tunnel<'_>) -> String {
 }
 
 /// Asserts that the check fails, with one of the expected texts.
-///
-/// On a busy machine, the error can be a late reply instead. The check is then repeated, but it
-/// must never pass.
 #[track_caller]
 fn fails(tunnel: &Tunnel<'_>, case: &str, expected: &[&str]) {
-    wait_for(&format!("one of {expected:?}"), seconds(60), || {
-        let output = tunnel.hushwire("wait", &["--tunnels", "--timeout", "5"]);
-        assert_eq!(output.status.code(), Some(1), "{case}: {output:?}");
-        let said = String::from_utf8_lossy(&output.stderr);
-        print!("{case}: {said}");
-        expected.iter().find(|text| said.contains(**text))
-    });
+    let output = tunnel.hushwire("wait", &["--tunnels", "--timeout", "5"]);
+    assert_eq!(output.status.code(), Some(1), "{case}: {output:?}");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(expected.iter().any(|text| said.contains(text)), "{case}: {said}");
 }
 
 /// Runs the cases concurrently, because each of them mostly waits.
