@@ -71,7 +71,7 @@ impl Launcher {
             let had_overlay = self.has_overlay();
             let checked = self.check();
 
-            match self.refusal(&checked).or_else(|| self.refusal_by_peers(&checked)) {
+            match self.refusal(&checked).or_else(|| self.refusal_at_start(&checked)) {
                 Some(refusal) if refusal.instead.is_none() => {
                     self.start_unchanged(&refusal, had_overlay, &signals)?
                 }
@@ -207,12 +207,17 @@ impl Launcher {
         migration_guard::check_settings(self.migration?, &self.invocation, membership)
     }
 
-    /// Returns why the other members are not ready for the second step.
-    fn refusal_by_peers(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
-        if self.migration != Some(Migration::Advertise) || self.objection().is_some() {
-            return None;
-        }
-        migration_guard::check_peers(&self.invocation.flags, membership.as_ref().ok()?)
+    /// Returns why the gossip port, or the other members, are not ready for the step. A running
+    /// Alertmanager would falsify these checks.
+    fn refusal_at_start(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
+        let step = self.migration.filter(|_| self.objection().is_none())?;
+        let membership = membership.as_ref().ok()?;
+        migration_guard::check_port(membership.own.port()).or_else(|| match step {
+            Migration::Listen => None,
+            Migration::Advertise => {
+                migration_guard::check_peers(&self.invocation.flags, membership)
+            }
+        })
     }
 
     /// Writes a refusal to the log, and to Alertmanager's environment for `doctor`.

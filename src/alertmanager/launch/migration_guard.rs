@@ -4,7 +4,8 @@
 //! start Alertmanager, so here a refusal only decides which flags Alertmanager gets.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
 use super::wrapper::Invocation;
@@ -79,6 +80,19 @@ pub(super) fn check_settings(
         return Some(Refusal::new("strict blocks the gossip of the old cluster", fix));
     }
     None
+}
+
+/// Checks that the gossip port is free on all addresses, where both steps listen. Alertmanager
+/// would exit otherwise. Call this only before the local Alertmanager starts.
+pub(super) fn check_port(port: u16) -> Option<Refusal> {
+    let everywhere = (Ipv4Addr::UNSPECIFIED, port);
+    let error = UdpSocket::bind(everywhere).and_then(|_| TcpListener::bind(everywhere)).err()?;
+    (error.kind() == ErrorKind::AddrInUse).then(|| {
+        Refusal::new(
+            format!("another program has port {port} on one of this machine's addresses"),
+            "move that listener to another port. If it is the gossip's proxy, take the quick restart",
+        )
+    })
 }
 
 /// Checks that step 1 is done everywhere: each running member also answers on the overlay. Call
