@@ -14,11 +14,12 @@ services:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
     # NET_ADMIN is for the tunnel. The others change to Alertmanager's user, and pass signals to it.
+    # With --user=root, also add DAC_OVERRIDE if Alertmanager uses files of other users.
     cap_drop: [ALL]
     cap_add: [NET_ADMIN, SETUID, SETGID, KILL]
     security_opt: ["no-new-privileges:true"]
     devices: [/dev/net/tun]
-    tmpfs: ["/var/run:mode=755"]
+    tmpfs: ["/var/run/wireguard:mode=700"]
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
     volumes:
       - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro

@@ -9,6 +9,9 @@ pub(crate) const RUN_VARIABLE: &str = "HUSHWIRE_RUN";
 /// The fix for a `hushwire run` that an ordinary user has started.
 pub(crate) const NOT_ROOT_FIX: &str =
     "start it as root, in Compose with `user: \"0\"`, and name Alertmanager's user with --user";
+/// The tmpfs for the control socket under `hushwire run`. One over all of `/var/run` can hide the
+/// container's secrets.
+pub(crate) const RUN_TMPFS: &str = "/var/run/wireguard:mode=700";
 /// The files by which Docker and podman mark a container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 

@@ -4,6 +4,7 @@
 //! no port and send no packet.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use clap::Args;
@@ -15,9 +16,10 @@ use crate::cli::ConfigFile;
 use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::config::{Netns, loader};
-use crate::control::uapi::SOCKET_DIRECTORY;
+use crate::control::uapi::{BindError, SOCKET_DIRECTORY};
 use crate::overlay;
 use crate::process::LastKnownGood;
+use crate::sys::platform::RUN_TMPFS;
 use crate::sys::{accounts, sandbox};
 
 /// Check that the tunnel of `run` would start
@@ -43,7 +45,8 @@ pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<()
     let problems = [
         device.err().map(|error| overlay::Error::NoTunDevice(error).to_string()),
         overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
-        unwritable(Path::new(SOCKET_DIRECTORY), "a tmpfs at /var/run"),
+        unwritable(Path::new(SOCKET_DIRECTORY), &format!("the tmpfs {RUN_TMPFS}")),
+        open_to_others(Path::new(SOCKET_DIRECTORY)),
         state.path().parent().and_then(|it| unwritable(it, "a writable volume there")),
         privileged_port(&config),
         other_namespace(&config),
@@ -59,6 +62,12 @@ fn unwritable(directory: &Path, mount: &str) -> Option<String> {
     let existing = directory.ancestors().find(|path| path.exists())?;
     let error = access(existing, Access::WRITE_OK).err()?;
     Some(format!("cannot write to {}: {error}; in a container, mount {mount}", directory.display()))
+}
+
+/// Returns a problem if other users may write to a directory, as they may to a tmpfs by default.
+fn open_to_others(directory: &Path) -> Option<String> {
+    let is_open = directory.metadata().ok()?.mode() & 0o022 != 0;
+    is_open.then(|| BindError::OpenDirectory(directory.to_owned()).to_string())
 }
 
 /// Returns a problem if the tunnel lacks the capability to bind one of its ports.

@@ -14,6 +14,7 @@ use rustix::process::geteuid;
 
 use super::SOCKET_DIRECTORY;
 use super::directory::{bind_path, connect_path, is_served, listen_path};
+use crate::sys::platform::{self, RUN_TMPFS};
 use crate::text::shell;
 
 /// The reason why a socket cannot be created.
@@ -26,7 +27,7 @@ pub enum BindError {
     #[error("{0} is not a socket; move it away, because hushwire creates its socket there")]
     NotASocket(PathBuf),
     /// Other users may write to the directory, and could replace our socket with their own.
-    #[error("other users may write to {0}; run `chmod go-w {quoted}`", quoted = shell::quote(.0))]
+    #[error("other users may write to {0}; {fix}", fix = fix_for_open_directory(.0))]
     OpenDirectory(PathBuf),
     #[error("cannot listen on {0}: {reason}", reason = with_fix(.0, .1))]
     System(PathBuf, io::Error),
@@ -37,10 +38,23 @@ fn with_fix(path: &Path, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::PermissionDenied => format!("{error}; {}", fix_for_denial(path)),
         io::ErrorKind::ReadOnlyFilesystem => {
-            format!("{error}; in a container, add `--tmpfs /var/run`")
+            format!("{error}; {}", tmpfs_fix())
         }
         _ => error.to_string(),
     }
+}
+
+fn tmpfs_fix() -> String {
+    let tmpfs = if platform::is_under_run() { RUN_TMPFS } else { "/var/run" };
+    format!("in a container, add `--tmpfs {tmpfs}`")
+}
+
+fn fix_for_open_directory(directory: &Path) -> String {
+    let chmod = format!("run `chmod go-w {}`", shell::quote(directory));
+    if platform::is_under_run() {
+        return format!("{chmod}, or give a container's tmpfs a mode, as in {RUN_TMPFS}");
+    }
+    chmod
 }
 
 /// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
@@ -59,7 +73,7 @@ fn fix_for_denial(path: &Path) -> String {
         // The directory is missing, and root could not create it. That happens under podman, which
         // gives a container's root directory the mode 0555.
         Err(_) if user.is_root() => {
-            format!("create {}; in a container, add `--tmpfs /var/run`", shell::quote(directory))
+            format!("create {}; {}", shell::quote(directory), tmpfs_fix())
         }
         _ => "run this as root".to_owned(),
     }

@@ -364,8 +364,11 @@ fn trial_leaves_no_trace_and_names_what_is_missing() {
     let file = fs::read_to_string(host.path("hushwire.toml")).unwrap();
     fs::write(host.path("hushwire.toml"), file.replace(":51820", ":443")).unwrap();
     assert_ends(host.trial("nobody"), 1, "port 443 needs the capability");
+    host.machine.run("install", &["-d", "-m", "1777", "/run/wireguard"]);
+    assert_ends(host.trial("nobody"), 1, "give a container's tmpfs a mode");
+    host.machine.run("rmdir", &["/run/wireguard"]);
     host.machine.run("chmod", &["555", "/run"]);
-    assert_ends(host.trial("nobody"), 1, "mount a tmpfs at /var/run");
+    assert_ends(host.trial("nobody"), 1, "mount the tmpfs /var/run/wireguard:mode=700");
     assert_ends(host.trial("nobody"), 1, "mount a writable volume there");
     for file in ["private.key", "hushwire.toml"] {
         fs::remove_file(host.path(file)).unwrap();
