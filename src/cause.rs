@@ -564,6 +564,13 @@ causes! {
         fix: "restart no other member until then; `hushwire wait --cluster` waits for it",
     }
 
+    // Only `hushwire run` changes Alertmanager's user.
+    UnwritableStorage = "unwritable_storage", Identified, "Storage", Same {
+        message: "it cannot write its storage, {detail}, so a restart can lose its silences",
+        fix: "give --user the user and group that Alertmanager had before, or give that directory \
+            to its present user. It must not be mounted read-only",
+    }
+
     // A warning about the key, which only `hushwire run` keeps beside Alertmanager.
     ReadableKey = "readable_key", Identified, "Readable key", Same {
         message: "its user can read the key {detail}",

@@ -33,6 +33,7 @@ mod pod;
 mod recipe;
 mod redirect;
 mod settle;
+mod storage;
 mod stray;
 pub(crate) mod supervised;
 pub(crate) mod sysctl;
@@ -113,7 +114,8 @@ pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>
         let checks = if pod.is_some() {
             check(Place::Pod)
         } else if let Some(supervisor) = Supervisor::find(path) {
-            supervised::adapt(check(Place::Supervised), supervisor, path, daemon.is_some())
+            let in_use = facts.config.as_ref().filter(|_| daemon.is_some());
+            supervised::adapt(check(Place::Supervised), supervisor, path, in_use)
         } else if daemon.is_none()
             && let Some(failure) = supervised::in_container(path)
         {

@@ -1,28 +1,33 @@
 //! Adapts the checks to `hushwire run`, where there is no service to start and nothing to attach.
 
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::thread::CapabilitySet;
 
 use super::finding::{Check, Subject};
+use super::storage;
+use crate::alertmanager::flags::{Flags, LISTEN};
 use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cause::Cause;
+use crate::config::model::Config;
 use crate::config::{self, parser};
 use crate::sys::platform::{self, NOT_ROOT_FIX};
 
 const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
 
-/// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `config` is the
-/// path of its configuration file.
+/// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `path` is its
+/// configuration file, and `in_use` the configuration of the tunnel, if that runs.
 pub(super) fn adapt(
     mut checks: Vec<Check>,
     supervisor: Supervisor,
-    config: &Path,
-    has_tunnel: bool,
+    path: &Path,
+    in_use: Option<&Config>,
 ) -> Vec<Check> {
-    if !has_tunnel && !supervisor.is_root() && supervisor.lacks(CapabilitySet::NET_ADMIN) {
+    if in_use.is_none() && !supervisor.is_root() && supervisor.lacks(CapabilitySet::NET_ADMIN) {
         // The other failures, such as an unreadable key, follow from this one.
         let message = "the tunnel cannot start, because `hushwire run` is not root".to_owned();
         checks = vec![Check::diagnosed(Cause::NoNetAdmin, message, NOT_ROOT_FIX.to_owned())];
@@ -42,8 +47,19 @@ pub(super) fn adapt(
         ));
         checks.push(alone.about(Subject::Alertmanager));
     }
+    if let Some(config) = in_use {
+        suggest_publishing(&mut checks, config, supervisor.is_first_deploy());
+        // With all of root's capabilities, another check has named the program that has the port.
+        let is_named = checks.iter().any(|check| check.cause() == Some(Cause::PortInUse));
+        if !is_named && let Some(failure) = check_gossip_port(supervisor, config) {
+            checks.retain(|check| !is_about_gossip_port(check, &failure));
+            checks.push(failure.about(Subject::Alertmanager));
+        }
+    }
+
+    checks.extend(storage::check(supervisor).map(|check| check.about(Subject::Alertmanager)));
     if let Some(member) = supervisor.member() {
-        checks.extend(readable_keys(member, config));
+        checks.extend(readable_keys(member, path));
         if supervisor.is_root() && member.uid() != Some(0) && supervisor.lacks(CapabilitySet::KILL)
         {
             let problem =
@@ -103,6 +119,94 @@ fn reword(check: &mut Check) {
 fn is_about_absent_member(check: &Check) -> bool {
     check.subject.is_on_this_machine()
         && matches!(check.cause(), Some(Cause::NoAlertmanager | Cause::RunningAlone))
+}
+
+/// Adds an unpublished port to the possible causes, once for each peer that does not answer.
+fn suggest_publishing(checks: &mut [Check], config: &Config, is_first_deploy: bool) {
+    let mut advice = format!(
+        "In a container, both machines must publish the tunnel's port for UDP and TCP; here, that \
+         is {}",
+        config.interface.listen_port
+    );
+    if is_first_deploy {
+        advice += ". A machine that has not had its first deploy has no tunnel yet";
+    }
+
+    let is_unanswered = |cause: Cause| cause.is_silence() || cause == Cause::PortUnreachable;
+    let mut advised = Vec::new();
+    for check in checks.iter_mut().filter(|check| check.cause().is_some_and(is_unanswered)) {
+        if !advised.contains(&check.subject) {
+            advised.push(check.subject.clone());
+            check.fix = check.fix.take().map(|fix| format!("{fix}. {advice}"));
+        }
+    }
+}
+
+/// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
+/// show that.
+fn check_gossip_port(supervisor: Supervisor, config: &Config) -> Option<Check> {
+    let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+    let flags = supervisor.member()?.flags();
+
+    if supervisor.is_member_alone() {
+        // Alertmanager's gossip port is closed, so any socket there is another listener.
+        let holder = listeners::all().into_iter().find(|listener| listener.accepts(own))?;
+        let program = holder.process.map_or("another program".to_owned(), |it| it.name());
+        let detail = format!("it runs alone, because {program} listens on {}", holder.address);
+        return Some(Check::failed_here(Cause::PortInUse, &detail));
+    }
+    if supervisor.is_first_deploy() {
+        let message = "it has had the first deploy, so it still gossips outside the overlay";
+        let fix = after_first_deploy(&flags, config);
+        return Some(Check::diagnosed(Cause::Migration, message.to_owned(), fix));
+    }
+
+    let listens: SocketAddr = flags.value(LISTEN)?.parse().ok()?;
+    (listens.ip() == own.ip() && listens != own).then(|| {
+        let message = format!("it listens on {listens}, but [gossip] port is now {}", own.port());
+        let fix = "restart `hushwire run`, or its container, and Alertmanager gets that port";
+        Check::diagnosed(Cause::OutdatedAddress, message, fix.to_owned())
+    })
+}
+
+/// Returns the next step of a member that runs with `--migrate=listen`.
+fn after_first_deploy(flags: &Flags, config: &Config) -> String {
+    if config.is_strict() {
+        return "strict blocks that gossip: delete it from the shared file on all machines, and \
+                restart `hushwire run` here"
+            .to_owned();
+    }
+    // The launcher has left Alertmanager its old address if a proxy holds the port.
+    let listens = flags.value(LISTEN).and_then(|address| address.parse::<SocketAddr>().ok());
+    let is_proxied = listens.is_some_and(|address| !address.ip().is_unspecified());
+    if flags.has_tls() || is_proxied {
+        return "once all members have had it, `hushwire wait --tunnels` must pass on each \
+                machine. Then take the second deploy, without --migrate=listen, as a quick restart"
+            .to_owned();
+    }
+    match flags.gossip_port() {
+        Some(port) if port != config.gossip_port() => format!(
+            "it gossips on port {port}: set `[gossip] port` to that in the shared file, allow it \
+             in [filter], and restart `hushwire run`"
+        ),
+        _ => "check that a new test alert to this member alone pages. Once all members have had \
+              the first deploy, `hushwire wait --joined` must pass on each machine. Then delete \
+              --migrate=listen, on one machine at a time, two minutes apart"
+            .to_owned(),
+    }
+}
+
+/// Returns true if `failure`, which is about Alertmanager's gossip port, explains a check.
+fn is_about_gossip_port(check: &Check, failure: &Check) -> bool {
+    use Cause::{Migration, NoAlertmanager, OpenPort, RunningAlone, StrayMember};
+
+    check.subject == Subject::Alertmanager
+        && match check.cause() {
+            Some(Migration | NoAlertmanager | OpenPort | RunningAlone) => true,
+            // During the first deploy, all members are outside the overlay.
+            Some(StrayMember) => failure.cause() == Some(Migration),
+            _ => false,
+        }
 }
 
 /// Returns a warning for each key file that Alertmanager's user can read.

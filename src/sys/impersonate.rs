@@ -1,32 +1,39 @@
 //! Runs a child process as another user: either with the ids, mounts and working directory of
-//! another process, or just to ask the kernel whether that user may read a file.
+//! another process, or just to ask the kernel whether that user may access a file.
 
 use std::ffi::CString;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::fs::{Access, access};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid, fchdir};
-use rustix::thread::{self, CapabilitySet, CapabilitySets, LinkNameSpaceType};
+use rustix::thread::{self, CapabilitySet, LinkNameSpaceType};
+
+use super::sandbox::keep_across_exec;
 
 /// A user, its group and its supplementary groups. Only root can assume them.
 #[derive(Clone)]
 pub(crate) struct Ids {
     uid: Uid,
     gid: Gid,
-    groups: Vec<Gid>,
+    /// `None` leaves the supplementary groups unchanged.
+    groups: Option<Vec<Gid>>,
 }
 
 impl Ids {
     pub(crate) fn new(uid: u32, gid: u32, groups: &[u32]) -> Self {
-        let groups = groups.iter().copied().map(Gid::from_raw).collect();
-        Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups }
+        let groups = Some(groups.iter().copied().map(Gid::from_raw).collect());
+        Self { groups, ..Self::with_present_groups(uid, gid) }
+    }
+
+    pub(super) fn with_present_groups(uid: u32, gid: u32) -> Self {
+        Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups: None }
     }
 
     /// Returns true if a process with these ids and no capability may not read a file, or search a
@@ -35,27 +42,44 @@ impl Ids {
     /// Returns false if this process cannot assume the ids.
     pub(crate) fn is_denied(&self, path: &Path) -> bool {
         let needed = if path.is_dir() { Access::EXEC_OK } else { Access::READ_OK };
-        let Ok(path) = CString::new(path.as_os_str().as_bytes()) else { return false };
-        let ids = self.clone();
+        self.access(CapabilitySet::empty(), CWD, path, needed) == Some(Err(Errno::ACCESS))
+    }
+
+    /// Returns the result of accessat(2) for a process with these ids and capabilities; `None` if
+    /// this process cannot assume them.
+    pub(crate) fn access(
+        &self,
+        capabilities: CapabilitySet,
+        directory: BorrowedFd<'_>,
+        path: &Path,
+        needed: Access,
+    ) -> Option<Result<(), Errno>> {
+        let path = CString::new(path.as_os_str().as_bytes()).ok()?;
+        let (ids, directory) = (self.clone(), directory.as_raw_fd());
         let ask = move || {
             ids.assume()?;
-            // Drop the capabilities explicitly, because assuming uid 0 would keep them.
-            let none = CapabilitySet::empty();
-            let sets = CapabilitySets { effective: none, permitted: none, inheritable: none };
-            thread::set_capabilities(None, sets)?;
-            let is_denied = access(path.as_c_str(), needed) == Err(Errno::ACCESS);
+            // Set the capabilities explicitly, because assuming uid 0 would keep all of ours.
+            keep_across_exec(capabilities)?;
+            // SAFETY: the caller keeps the descriptor open until the child has exited.
+            let directory = unsafe { BorrowedFd::borrow_raw(directory) };
+            let result = accessat(directory, path.as_c_str(), needed, AtFlags::empty());
             // SAFETY: `_exit` has no precondition, and runs none of the parent's exit handlers.
-            unsafe { libc::_exit(is_denied.into()) }
+            unsafe { libc::_exit(result.err().map_or(0, Errno::raw_os_error)) }
         };
         // The child exits before the exec, so the program does not matter.
         let mut child = Command::new("/");
         // SAFETY: after the fork, the closure makes system calls and allocates nothing.
         unsafe { child.pre_exec(ask) };
-        child.status().is_ok_and(|status| status.code() == Some(1))
+        Some(match child.status().ok()?.code()? {
+            0 => Ok(()),
+            errno => Err(Errno::from_raw_os_error(errno)),
+        })
     }
 
     pub(super) fn assume(&self) -> io::Result<()> {
-        thread::set_thread_groups(&self.groups)?;
+        if let Some(groups) = &self.groups {
+            thread::set_thread_groups(groups)?;
+        }
         thread::set_thread_res_gid(self.gid, self.gid, self.gid)?;
         Ok(thread::set_thread_res_uid(self.uid, self.uid, self.uid)?)
     }

@@ -4,7 +4,7 @@
 //! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read
 //! only the command line and the status.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -13,8 +13,15 @@ use std::path::{Path, PathBuf};
 use rustix::thread::CapabilitySet;
 
 use super::discover::{self, Process};
-use crate::alertmanager::flags::{Flags, LISTEN};
+use crate::alertmanager::command;
+use crate::alertmanager::flags::{Flags, LISTEN, Migration};
 use crate::config::DEFAULT_PATH;
+
+/// The defaults of `--storage.path`, in Alertmanager's own build and in Debian's.
+const DEFAULT_STORAGE: &str = "data/";
+const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
+/// Where to look for a binary that was started by its name alone.
+const SEARCH_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
 /// The process of a `hushwire run`.
 #[derive(Clone, Copy)]
@@ -49,6 +56,15 @@ impl Supervisor {
         flags.find(|flags| flags.value(LISTEN) == Some(gossip.to_string()))
     }
 
+    pub(crate) fn process(self) -> Process {
+        self.0
+    }
+
+    /// Returns true if it has `--migrate=listen`, as in the first deploy of a live cluster.
+    pub(crate) fn is_first_deploy(self) -> bool {
+        self.option("--migrate").is_some_and(|step| step == Migration::Listen.name())
+    }
+
     pub(crate) fn is_root(self) -> bool {
         self.0.uid() == Some(0)
     }
@@ -71,6 +87,16 @@ impl Supervisor {
         self.member().is_some_and(|member| member.flags().value(LISTEN).as_deref() == Some(""))
     }
 
+    /// Returns Alertmanager's own process, even behind a wrapper, and its `--storage.path`.
+    pub(crate) fn storage(self) -> Option<(Process, PathBuf)> {
+        let (member, binary) = find_binary(self.0)?;
+        let path = member.flags().value("--storage.path").unwrap_or_else(|| {
+            let is_debians = command::contains(&binary, DEBIAN_STORAGE);
+            if is_debians { DEBIAN_STORAGE } else { DEFAULT_STORAGE }.to_owned()
+        });
+        Some((member, path.into()))
+    }
+
     fn all() -> impl Iterator<Item = Self> {
         discover::processes().filter(|process| has_subcommand(*process, "run")).map(Self)
     }
@@ -81,17 +107,21 @@ impl Supervisor {
 
     /// Returns the path of its configuration file, as its command line has it.
     fn config(self) -> PathBuf {
+        self.option("--config").map_or(DEFAULT_PATH.into(), PathBuf::from)
+    }
+
+    /// Returns the value of one of its own options.
+    fn option(self, name: &str) -> Option<OsString> {
         let command = self.0.command();
-        let mut options = command.iter().take_while(|word| *word != "--");
-        while let Some(option) = options.next() {
-            if let Some(path) = option.as_bytes().strip_prefix(b"--config=") {
-                return OsStr::from_bytes(path).into();
-            }
-            if option == "--config" {
-                return options.next().map(PathBuf::from).unwrap_or_default();
+        let mut words = command.iter().take_while(|word| *word != "--");
+        while let Some(word) = words.next() {
+            match word.as_bytes().strip_prefix(name.as_bytes()) {
+                Some([]) => return words.next().cloned(),
+                Some([b'=', value @ ..]) => return Some(OsStr::from_bytes(value).into()),
+                _ => {}
             }
         }
-        DEFAULT_PATH.into()
+        None
     }
 
     /// Returns true if the supervisor's configuration is the same file as `config`, even under
@@ -100,6 +130,18 @@ impl Supervisor {
         let identity = |path: &Path| path.metadata().map(|file| (file.dev(), file.ino())).ok();
         identity(config).is_some_and(|ours| identity(&self.0.locate(&self.config())) == Some(ours))
     }
+}
+
+/// Returns the descendant that runs Alertmanager's binary, and the path of that binary.
+///
+/// Unlike [`Process::find_alertmanager`], this needs only the command lines.
+fn find_binary(parent: Process) -> Option<(Process, PathBuf)> {
+    parent.children().find_map(|child| {
+        let word = child.command().into_iter().next()?;
+        let binary = command::executable(&word, SEARCH_PATH.as_ref()).unwrap_or(word.into());
+        let is_alertmanager = !child.name().starts_with("hushwire") && command::is_binary(&binary);
+        if is_alertmanager { Some((child, binary)) } else { find_binary(child) }
+    })
 }
 
 fn has_subcommand(process: Process, name: &str) -> bool {
