@@ -18,6 +18,7 @@ pub mod background;
 pub(crate) mod command;
 pub mod fd_passing;
 pub mod file;
+mod grant;
 pub(crate) mod http;
 pub(crate) mod impersonate;
 pub mod inherit;

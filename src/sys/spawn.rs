@@ -8,24 +8,32 @@ use rustix::io::Errno;
 use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal, setsid};
 use rustix::thread::{CapabilitySet, set_no_new_privs};
 
-use super::impersonate::Ids;
-use super::sandbox::keep_only;
+use super::grant::Grant;
+use super::sandbox::{keep_across_exec, keep_only};
 use super::user::User;
 
-/// Makes a command start without capabilities and with `no_new_privs`, and as `user` if given.
+/// Makes a command start with `no_new_privs`, and with only the [`Grant`] of `user`. Without a
+/// user, it keeps the current one, and gets no capability.
 pub(crate) fn drop_privileges_in(command: &mut Command, user: Option<&User>) {
-    if let Some(user) = user {
-        command.env("HOME", &user.home);
+    let grant = user.map(Grant::to);
+    if let Some(grant) = &grant {
+        command.env("HOME", &grant.home);
     }
 
-    let ids = user.map(|user| Ids::new(user.uid, user.gid, &user.groups));
     let drop_privileges = move || {
         set_no_new_privs(true)?;
-        keep_only(CapabilitySet::SETUID | CapabilitySet::SETGID)?;
-        if let Some(ids) = &ids {
-            ids.assume()?;
+        match &grant {
+            Some(Grant { ids, capabilities, .. }) if !capabilities.is_empty() => {
+                ids.assume()?;
+                Ok(keep_across_exec(*capabilities)?)
+            }
+            Some(Grant { ids, .. }) => {
+                keep_only(CapabilitySet::SETUID | CapabilitySet::SETGID)?;
+                ids.assume()?;
+                Ok(keep_only(CapabilitySet::empty())?)
+            }
+            None => Ok(keep_only(CapabilitySet::empty())?),
         }
-        Ok(keep_only(CapabilitySet::empty())?)
     };
     // SAFETY: between fork and exec, the closure makes system calls and allocates nothing.
     unsafe { command.pre_exec(drop_privileges) };

@@ -35,6 +35,12 @@ impl User {
         Ok(found)
     }
 
+    /// Returns the account of uid 0.
+    pub(super) fn root() -> Self {
+        let without_account = Self { uid: 0, gid: 0, groups: Vec::new(), home: "/".to_owned() };
+        Self::resolve("0").unwrap_or(without_account)
+    }
+
     fn from_files(user: &str, passwd: &str, group_file: &str) -> Option<Self> {
         let (name, uid, gid, home) =
             records(passwd).find_map(|fields| match *fields.as_slice() {

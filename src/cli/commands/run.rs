@@ -32,7 +32,8 @@ const CAPABILITY_FIX: &str =
 /// and KILL, and /dev/net/tun.
 ///
 /// If the command ends in --version, this is a trial: it checks the key, the file
-/// and the privileges, starts no tunnel, and prints Alertmanager's version.
+/// and the privileges, starts no tunnel, and prints Alertmanager's version. It
+/// does not check Alertmanager's own files.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -49,7 +50,9 @@ Exit codes:
 pub(crate) struct RunArgs {
     /// Alertmanager's user and group, as names or numbers; required as root
     ///
-    /// Alertmanager gets no capability. Without root, it keeps the current user.
+    /// In a container, Alertmanager also keeps the groups that Docker or podman has added, but not
+    /// root's own: for the group 0, write UID:0. It gets no capability, except that root keeps
+    /// DAC_OVERRIDE in a container. Without root, it keeps the current user.
     #[arg(long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     #[command(flatten)]

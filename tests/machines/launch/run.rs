@@ -3,8 +3,8 @@
 //! It runs with only the capabilities of the shipped Compose file, and so do the commands beside
 //! it.
 
-use std::fs;
-use std::os::unix::fs::chown;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 
@@ -29,6 +29,18 @@ const AS_PROCESS_1: &[&str] = &["unshare", "--pid", "--kill-child", "--mount-pro
 const WITHOUT_NET_ADMIN: &[&str] = &["setpriv", "--bounding-set=-net_admin"];
 const WITHOUT_DEVICE: &[&str] =
     &["unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev/net && exec \"$@\"", "sh"];
+/// Gives the command podman's mark of a container.
+const IN_CONTAINER: &[&str] = &["sh", "-c", "touch /run/.containerenv && exec \"$@\"", "sh"];
+/// Hides `/.dockerenv`, in case the tests themselves run in a container.
+const ON_HOST: &[&str] = &["unshare", "--mount", "sh", "-ec", WITHOUT_FILES_IN_ROOT, "sh"];
+const WITHOUT_FILES_IN_ROOT: &str = r#"mount -t tmpfs -o mode=755 root /mnt
+for directory in /*/; do
+    [ "$directory" = /mnt/ ] || { mkdir "/mnt$directory"; mount --rbind "$directory" "/mnt$directory"; }
+done
+exec chroot /mnt "$@""#;
+/// Prints the uid, the groups, `HOME` and the permitted capabilities.
+const SHOW_ACCESS: &str =
+    "echo access: $(id -u; id -G; echo $HOME; grep CapPrm /proc/self/status | cut -f 2)";
 
 /// machine1, with its key and the shared file of two machines.
 struct Host<'lab> {
@@ -51,6 +63,16 @@ impl<'lab> Host<'lab> {
     fn behind(mut self, words: &[&'static str]) -> Self {
         self.prefix.splice(..0, words.iter().copied());
         self
+    }
+
+    /// Deletes `strict` from the shared file, as in a live cluster.
+    fn without_strict(self) -> Self {
+        self.write_file(&shared_file(GOSSIP_ONLY, &self.identities));
+        self
+    }
+
+    fn write_file(&self, text: &str) {
+        fs::write(self.path("hushwire.toml"), text).expect("cannot write a file");
     }
 
     fn without_root(mut self) -> Self {
@@ -86,9 +108,23 @@ impl<'lab> Host<'lab> {
 
     #[track_caller]
     fn start(&self) -> Alertmanager<'lab> {
+        self.start_with(&[], &[])
+    }
+
+    /// Starts Alertmanager with these options of `run`, and flags of its own.
+    #[track_caller]
+    fn start_with(&self, options: &[&str], flags: &[&str]) -> Alertmanager<'lab> {
         let mut words = ["sh", "-c", OWN_STORAGE, "sh"].map(String::from).to_vec();
-        words.extend(self.words("run", &["--user", "nobody", "--"]));
-        Alertmanager::start_through(self.machine, &words, CONFIGURATION, &[])
+        words.extend(self.words("run", &[options, &["--user", "nobody", "--"]].concat()));
+        let flags: Vec<_> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        Alertmanager::start_through(self.machine, &words, CONFIGURATION, &flags)
+    }
+
+    /// Checks what [`SHOW_ACCESS`] prints as the command of `run`.
+    #[track_caller]
+    fn assert_access(&self, user: &str, ids_and_home: &str, capabilities: u64) {
+        let ended = self.hushwire("run", &["--user", user, "--", "sh", "-c", SHOW_ACCESS]);
+        assert_ends(ended, 0, &format!("access: {ids_and_home} {capabilities:016x}"));
     }
 
     /// Starts a shell script in Alertmanager's place, once the tunnel is up.
@@ -191,6 +227,7 @@ fn command_has_its_user_and_no_privilege_or_descriptor_of_ours() {
     // The second host has all of root's capabilities, and would pass one on.
     let prefix = vec!["setpriv", "--inh-caps=+net_raw", "--ambient-caps=+net_raw", "--groups=6"];
     for host in [Host::new(&lab), Host { prefix, ..Host::new(&lab) }] {
+        let host = host.behind(ON_HOST);
         for (user, ids) in [
             ("nobody", "65534 65534 /nonexistent"),
             ("4711:815", "4711 815 /"),
@@ -203,6 +240,157 @@ fn command_has_its_user_and_no_privilege_or_descriptor_of_ours() {
             assert_ends(ended, 7, &format!("{ids} {inherited}{none} {none} {none} 1"));
         }
     }
+}
+
+#[test]
+fn command_in_a_container_keeps_the_added_groups_and_as_root_dac_override() {
+    const DAC_OVERRIDE: u64 = 1 << 1;
+    let lab = Lab::new(1);
+    let container = |prefix| Host { prefix, ..Host::new(&lab) }.behind(IN_CONTAINER);
+    // Root is also in the group 10 there, as in the stock image.
+    let with_wheel = "echo wheel:x:10:root >/run/group && mount --bind /run/group /etc/group";
+    lab.machine(1).run("sh", &["-c", with_wheel]);
+
+    let host = container(vec!["env", "HOME=/root", "setpriv", "--groups=0,10,4712"]);
+    host.assert_access("nobody", "65534 65534 4712 /nonexistent", 0);
+    host.assert_access("4711:815", "4711 815 4712 /", 0);
+    host.assert_access("4711:0", "4711 0 4712 /", 0);
+    host.assert_access("root", "0 0 10 4712 /root", DAC_OVERRIDE);
+
+    // These have `cap_drop`, and a HOME of their own.
+    let host = container(vec!["env", "HOME=/srv", "setpriv", "--clear-groups", CAPABILITIES]);
+    host.assert_access("nobody", "65534 65534 /srv", 0);
+    host.assert_access("0:0", "0 0 /srv", 0);
+}
+
+#[test]
+fn group_that_the_user_namespace_does_not_map_does_not_prevent_the_start() {
+    // The command waits for its maps, which only a process outside may write.
+    const MAP_1000_IDS: &str = r#"unshare --user sh -c 'until grep -q . /proc/self/uid_map; do sleep 0.1; done
+        exec "$@"' sh "$@" &
+    until [ "$(readlink /proc/$!/ns/user)" != "$(readlink /proc/$$/ns/user)" ]; do sleep 0.1; done
+    for map in gid_map uid_map; do echo 0 0 1000 >/proc/$!/$map; done
+    wait $!"#;
+    let lab = Lab::new(1);
+    let container = |namespace: &[&'static str]| {
+        let prefix = [&["env", "HOME=/srv", "setpriv", "--groups=6,4712"], namespace].concat();
+        Host { prefix, ..Host::new(&lab) }.behind(IN_CONTAINER)
+    };
+    container(&["sh", "-c", MAP_1000_IDS, "sh"]).assert_access("7:8", "7 8 6 /srv", 0);
+    // This namespace maps only root, and forbids any change of the groups.
+    container(&["unshare", "--map-root-user"]).assert_access("0:0", "0 0 65534 /srv", 1 << 1);
+}
+
+#[test]
+fn options_reach_the_launcher_and_the_tunnel() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    // Debian 12's Alertmanager has no --cluster.peer-name, so another binary gets its name.
+    host.machine.run("install", &["/bin/echo", "/run/alertmanager"]);
+    let flags_with = |options: &[&str]| {
+        let command = ["--", "/run/alertmanager", "FLAGS:", "--cluster.peer-name=old"];
+        let (_, said) =
+            host.hushwire("run", &[&["--user=nobody", "--wait=60"], options, &command].concat());
+        said.split_once("FLAGS:").expect("the command has run").1.to_owned()
+    };
+
+    // Only the tunnel can tell the launcher its address, and only through this directory.
+    fs::set_permissions(host.path("hushwire.toml"), Permissions::from_mode(0o600)).unwrap();
+    let flags = flags_with(&["--state-directory=/run/other"]);
+    assert!(flags.contains("--cluster.listen-address=10.99.0.1:9094"), "{flags}");
+    assert!(host.machine.run("ls", &["/run/other"]).contains(".member"));
+    assert!(flags.contains("--cluster.probe-interval") && flags.contains("name=old"), "{flags}");
+
+    let flags = flags_with(&["--no-timers"]);
+    assert!(flags.contains("10.99.0.1") && !flags.contains("--cluster.probe-interval"), "{flags}");
+    let flags = flags_with(&["--replace-peer-name"]);
+    assert!(flags.contains("--cluster.peer-name=machine1"), "{flags}");
+}
+
+#[test]
+fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
+    const DEBIAN: &str = "/var/lib/prometheus/alertmanager/";
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    machine.run("mount", &["-t", "tmpfs", "empty", "/var/lib/prometheus"]);
+    machine.run("install", &["-d", "-o", "4711", "/run/home", "/run/home/data", DEBIAN]);
+    fs::write(format!("/proc/{}/root/run/home/am.yml", machine.pid()), CONFIGURATION).unwrap();
+
+    let with_dac_override = "--bounding-set=-all,+net_admin,+setuid,+setgid,+kill,+dac_override";
+    for (capabilities, user, flag, expected) in [
+        (CAPABILITIES, "4711", "=/run/home/data", "✓ it can write its storage, /run/home/data"),
+        (
+            CAPABILITIES,
+            "nobody",
+            "=/run/home/data",
+            "✗ it cannot write its storage, /run/home/data",
+        ),
+        (CAPABILITIES, "nobody", "=data", "✗ it cannot write its storage, data"),
+        (CAPABILITIES, "nobody", "", &format!("✗ it cannot write its storage, {DEBIAN}")),
+        (CAPABILITIES, "root", "=data", "it needs the capability DAC_OVERRIDE"),
+        (with_dac_override, "root", "=data", "✓ it can write its storage, data"),
+    ] {
+        let prefix = vec!["setpriv", capabilities];
+        let host = Host { prefix, ..Host::new(&lab) }.behind(IN_CONTAINER);
+        let storage = format!("--storage.path{flag}");
+        let mut command =
+            vec!["--user", user, "--", "prometheus-alertmanager", "--config.file=am.yml"];
+        command.extend(Some(storage.as_str()).filter(|_| !flag.is_empty()));
+        let mut env = machine.command("env");
+        let mut run =
+            Process::start("run", env.arg("--chdir=/run/home").args(host.words("run", &command)));
+        host.doctor_says(expected);
+
+        if user == "4711" {
+            // A directory that is not there is no fault.
+            machine.run("mv", &["/run/home/data", "/run/home/gone"]);
+            assert!(!host.hushwire("doctor", &[]).1.contains("storage"));
+            machine.run("mv", &["/run/home/gone", "/run/home/data"]);
+        }
+        run.terminate(seconds(20));
+    }
+}
+
+#[test]
+fn doctor_names_the_next_step_of_the_first_deploy() {
+    let lab = Lab::new(2);
+    let host = Host::new(&lab).without_strict();
+    let _member =
+        host.start_with(&["--migrate", "listen"], &["--cluster.advertise-address=192.0.2.1:9094"]);
+    host.doctor_says("Then delete --migrate=listen, on one machine at a time, two minutes apart");
+    let said = host.doctor_says("both machines must publish the tunnel's port");
+    assert!(said.contains("first deploy has no tunnel yet") && !said.contains(" log "), "{said}");
+
+    host.write_file(&shared_file(&format!("{GOSSIP_ONLY}strict = {NOBODY}\n"), &host.identities));
+    host.doctor_says("strict blocks that gossip: delete it");
+}
+
+#[test]
+fn first_deploy_keeps_the_old_flags_while_a_proxy_has_the_gossip_port() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab).without_strict();
+    let _proxy = host.machine.udp("192.0.2.1:9094").unwrap();
+    let mut member =
+        host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
+    member.wait_until_it_answers();
+    logs(member.process(), "another program has port 9094");
+    host.doctor_says("without --migrate=listen, as a quick restart");
+}
+
+#[test]
+fn doctor_names_the_setting_for_a_taken_gossip_port_and_then_the_restart() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let neighbour = host.machine.udp("0.0.0.0:9094").unwrap();
+    let member = host.start();
+    let said = host.doctor_says("set `[gossip] port` to a port that is free");
+    assert!(said.contains("✗ it runs alone, because another program listens on"), "{said}");
+
+    drop(neighbour);
+    member.wait_for_members(&members(1, Family::V4), seconds(60));
+    let head = GOSSIP_ONLY.replace("9094", "9095") + "[gossip]\nport = 9095\n";
+    host.write_file(&shared_file(&head, &host.identities));
+    host.doctor_says("[gossip] port is now 9095 restart `hushwire run`");
 }
 
 #[test]

@@ -1,0 +1,84 @@
+//! Decides which ids, home directory and capabilities the command of `hushwire run` gets.
+//!
+//! On a host, it gets those of its user alone. In a container, it also keeps the access to files
+//! that the container would have given it without `run`: a receiver's token that Alertmanager can
+//! no longer read stops all pages.
+
+use std::ffi::OsString;
+use std::fs;
+
+use rustix::process::getgroups;
+use rustix::thread::CapabilitySet;
+
+use super::impersonate::Ids;
+use super::platform;
+use super::user::User;
+
+/// What a command starts with.
+pub(super) struct Grant {
+    pub(super) ids: Ids,
+    pub(super) home: OsString,
+    /// The capabilities that it keeps, if this process has them. Only uid 0 can keep any.
+    pub(super) capabilities: CapabilitySet,
+}
+
+impl Grant {
+    pub(super) fn to(user: &User) -> Self {
+        if !platform::is_in_container() {
+            let ids = Ids::new(user.uid, user.gid, &user.groups);
+            return Self { ids, home: (&user.home).into(), capabilities: CapabilitySet::empty() };
+        }
+
+        // The container has started as root, so subtract what root has for being root.
+        let root = User::root();
+        #[expect(clippy::disallowed_methods, reason = "it is Alertmanager's environment")]
+        let home = std::env::var_os("HOME").filter(|home| *home != *root.home);
+        let capabilities =
+            if user.uid == 0 { CapabilitySet::DAC_OVERRIDE } else { CapabilitySet::empty() };
+        let home = home.unwrap_or_else(|| (&user.home).into());
+        Self { ids: ids_in_container(user, &root), home, capabilities }
+    }
+}
+
+/// Returns the user's ids, with the groups that Docker or podman has added to this process.
+fn ids_in_container(user: &User, root: &User) -> Ids {
+    // Some user namespaces forbid any change of the groups. The container's own user would have had
+    // the present ones too.
+    if fs::read_to_string("/proc/self/setgroups").is_ok_and(|setting| setting.trim() == "deny") {
+        return Ids::with_present_groups(user.uid, user.gid);
+    }
+
+    let present = getgroups().unwrap_or_default().into_iter().map(|gid| gid.as_raw());
+    let added = present.filter(|gid| *gid != 0 && !root.groups.contains(gid));
+    let mut groups: Vec<_> = user.groups.iter().copied().chain(added).collect();
+    groups.sort_unstable();
+    groups.dedup();
+
+    // The kernel refuses the whole list for one unmapped group. The file is missing only if the
+    // kernel has no user namespaces.
+    if let Ok(map) = fs::read_to_string("/proc/self/gid_map") {
+        groups.retain(|gid| is_mapped(*gid, &map));
+    }
+    Ids::new(user.uid, user.gid, &groups)
+}
+
+/// Returns true if an id is in a map, whose lines are `FIRST_INSIDE FIRST_OUTSIDE COUNT`.
+fn is_mapped(id: u32, map: &str) -> bool {
+    map.lines().any(|line| {
+        let numbers: Vec<u32> = line.split_whitespace().flat_map(str::parse).collect();
+        matches!(numbers[..], [first, _, count] if id >= first && id - first < count)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_is_mapped_only_within_a_range() {
+        let map = "         0       1000          1\n        10     100000         90\n";
+        let mapped = [0, 1, 9, 10, 99, 100, 1000].map(|id| is_mapped(id, map));
+        assert_eq!(mapped, [true, false, false, true, true, false, false]);
+        assert!(is_mapped(u32::MAX - 1, "0 0 4294967295\n"));
+    }
+}
