@@ -48,7 +48,7 @@ make_images() {
 # deploy <COMPOSE_FILE
 deploy() {
   cat >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:docker-up)"
+  type_in 'docker compose up --detach'
 }
 
 # Prints the Compose file as it was before hushwire.
