@@ -107,11 +107,15 @@ collect_pages() {
     while read -r file; do
       install -D -m 644 "$file" "$1/${file#config/}"
     done
-  # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
+  # The README takes the place of config/README.md, so it gets that page's glossary.
+  sed -i 's#](config/README.md\#glossary)#](\#glossary)#' "$1/README.md"
+  { echo && sed -n '/^## Glossary/,$p' config/README.md; } >>"$1/README.md"
+  # config/ is not part of the installed paths, and its index, the manual's sources, the tests, the code and the licence
+  # are not installed.
   find "$1" -name '*.md' -printf '%P\n' | while read -r file; do
     # One ../ for each folder of the page's path.
     up=${file//[^\/]/} up=${up//\//../}
-    sed -i -E 's#\[([^]]*)\]\((\.\./)*((config/README|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
+    sed -i -E 's#\[([^]]*)\]\((\.\./)*((config/README|config/man/|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
       s#\]\(config/#](#g'"; s#\]\(${up//./\\.}\.\./README#](${up}README#g" "$1/$file"
   done
   # The names of code blocks and table rows are for the tests, and a pager would show them.

@@ -14,7 +14,7 @@ use super::impersonate::Ids;
 use super::platform;
 use super::user::User;
 
-/// What a command starts with.
+/// The ids, home directory and capabilities of a command.
 pub(super) struct Grant {
     pub(super) ids: Ids,
     pub(super) home: OsString,

@@ -16,7 +16,7 @@ cache=$PWD/target/boot/$release
 [[ -O . ]] || cache=/var/cache/hushwire-ci/boot/$release
 
 packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,procps,nftables,curl,prometheus-alertmanager
-packages+=,docker.io,docker-compose,ufw,firewalld,rpm
+packages+=,docker.io,docker-compose,rootlesskit,slirp4netns,uidmap,ufw,firewalld,rpm
 # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
 [[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit
 

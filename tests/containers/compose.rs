@@ -11,9 +11,8 @@ use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_unt
 const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
-/// The guide's commands that start or upgrade the containers.
-const UP: &str = "block:run-up";
-const RECREATE: &str = "block:sidecar-deploy";
+/// The command in the head of the file for the host network, which starts or upgrades everything.
+const UP: &str = "docker compose up --detach";
 
 /// machine1 with a key and a configuration, with a Compose file.
 struct Host<'lab> {
@@ -39,10 +38,15 @@ impl<'lab> Host<'lab> {
         (Self { docker, operator }, Member::start_with(lab, &other[0], &file))
     }
 
-    /// Types a block of the guide.
     #[track_caller]
-    fn follow(&mut self, name: &str) {
-        self.operator.type_in(&block(name));
+    fn up(&mut self) {
+        self.operator.type_in(UP);
+    }
+
+    /// Types the guide's commands that deploy a change.
+    #[track_caller]
+    fn deploy(&mut self) {
+        self.operator.type_in(&block("block:sidecar-deploy"));
     }
 
     /// Runs a command of Docker, such as `restart`, for the container of one service.
@@ -82,7 +86,7 @@ impl<'lab> Host<'lab> {
 fn host_network_survives_any_order_of_starts() {
     let lab = Lab::new(2);
     let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
-    member.sees_joining("docker compose up", || host.follow(UP));
+    member.sees_joining("docker compose up", || host.up());
     assert_has_timers(host.pid("alertmanager"));
     host.operator.retry(&block("block:run-check").replace("alertmanager ", "hushwire /"));
 
@@ -112,17 +116,17 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
     let rules = || lab.machine(1).ip("rule") + &lab.machine(1).ip("-6 rule");
     let rules_before = rules();
     let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
-    member.sees_joining("docker compose up", || host.follow(UP));
+    member.sees_joining("docker compose up", || host.up());
     add_silence(lab.machine(1));
 
     let before = host.pid("hushwire");
     host.pull_alertmanager();
-    member.sees_joining("an upgrade of Alertmanager", || host.follow(UP));
+    member.sees_joining("an upgrade of Alertmanager", || host.up());
     assert_eq!(host.pid("hushwire"), before);
 
     let alertmanager = host.pid("alertmanager");
     host.docker.hushwire_image("hushwire");
-    member.sees_staying(&lab, "an upgrade of hushwire", || host.follow(UP));
+    member.sees_staying(&lab, "an upgrade of hushwire", || host.up());
     assert_ne!(host.pid("hushwire"), before);
     assert_eq!(host.pid("alertmanager"), alertmanager);
     assert_has_timers(alertmanager);
@@ -134,7 +138,7 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
     assert_eq!(rules(), rules_before);
     // Without a peer, the silence can come only from the volume.
     drop(member);
-    host.follow(UP);
+    host.up();
     assert_has_silence(lab.machine(1));
 }
 
@@ -142,7 +146,7 @@ fn host_network_survives_upgrades_and_leaves_only_its_data() {
 fn sidecar_follows_its_alertmanager_into_a_new_namespace() {
     let lab = Lab::new(2);
     let (mut host, member) = Host::prepare(&lab, ISOLATED);
-    member.sees_joining("docker compose up", || host.follow(UP));
+    member.sees_joining("docker compose up", || host.up());
     member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
     assert_has_timers(host.pid("alertmanager"));
 
@@ -157,26 +161,26 @@ fn sidecar_follows_its_alertmanager_into_a_new_namespace() {
 fn page_upgrades_and_repairs_the_sidecar() {
     let lab = Lab::new(2);
     let (mut host, member) = Host::prepare(&lab, ISOLATED);
-    member.sees_joining("docker compose up", || host.follow(UP));
+    member.sees_joining("docker compose up", || host.up());
     add_silence(lab.machine(1));
     host.pull_alertmanager();
-    member.sees_joining("an upgrade", || host.follow(RECREATE));
+    member.sees_joining("an upgrade", || host.deploy());
 
     host.operator.type_in("docker compose up --detach --force-recreate --no-deps alertmanager");
     wait_until_alone(lab.machine(1));
-    member.sees_joining("a new container of Alertmanager", || host.follow(RECREATE));
+    member.sees_joining("a new container of Alertmanager", || host.deploy());
 
     member.sees_joining("a reboot", || {
         host.docker.stop();
         host.docker.start_again();
-        host.follow(RECREATE);
+        host.deploy();
     });
     assert_has_timers(host.pid("alertmanager"));
 
     // Without a peer, the silence can come only from the volume.
     drop(member);
     host.operator.type_in("docker compose down");
-    host.follow(UP);
+    host.up();
     assert_has_silence(lab.machine(1));
 }
 
@@ -189,11 +193,11 @@ fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
     let (mut host, member) = Host::prepare(&lab, &old_file);
     // Without a peer, the silence can come only from the volume.
     drop(member);
-    host.follow(RECREATE);
+    host.deploy();
     add_silence(lab.machine(1));
     let before = host.container("alertmanager");
     host.operator.write("compose.yml", &ISOLATED.replace("data:/alertmanager", "/alertmanager"));
-    host.follow(RECREATE);
+    host.deploy();
     assert_ne!(host.container("alertmanager"), before);
     assert_has_silence(lab.machine(1));
 }
@@ -204,7 +208,7 @@ fn alertmanager_starts_without_a_key_and_joins_after_the_fix() {
         let lab = Lab::new(2);
         let (mut host, member) = Host::prepare(&lab, file);
         host.operator.type_in("mv /etc/hushwire/private.key .");
-        host.follow(UP);
+        host.up();
         wait_until_alone(lab.machine(1));
         // A waiting sidecar must follow it into the new namespace.
         host.run("restart", "alertmanager");

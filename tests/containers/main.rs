@@ -16,6 +16,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
+mod access;
 mod compose;
 mod driver;
 mod following;

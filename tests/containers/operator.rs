@@ -77,8 +77,9 @@ impl<'lab> Operator<'lab> {
         output
     }
 
+    /// Runs one command, which may have several lines, and returns its output.
     #[track_caller]
-    fn type_line(&self, command: &str) -> String {
+    pub(crate) fn type_line(&self, command: &str) -> String {
         self.machine.run("sh", &["-ec", &script(command)])
     }
 

@@ -264,11 +264,7 @@ fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<Strin
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
     // Parsing fails if the arguments conflict with each other. `hushwire check` reports that later.
     let printed = parser::parse_for_all(text, path).ok()?;
-    let warning = live_cluster::warning(&Config { strict, ..printed })?;
-    Some(format!(
-        "{warning}. But keep strict if a new container with `hushwire run` or a sidecar will replace \
-         that Alertmanager"
-    ))
+    live_cluster::warning(&Config { strict, ..printed })
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.

@@ -132,8 +132,10 @@ alerts_up_to() {
   seq --format 'fired%.0f' 0 "$1" | sort
 }
 
+# A test alert is sent only once, so it resolves after five minutes. That notification is no second page.
 pages() {
-  grep --only-matching '"groupLabels":{"alertname":"[^"]*' "$work/alerts" | cut -d '"' -f 6 | sort
+  grep --invert-match '"status":"resolved".*HushwireTest' "$work/alerts" |
+    grep --only-matching '"groupLabels":{"alertname":"[^"]*' | cut -d '"' -f 6 | sort
 }
 
 # senders ALERT: prints when, and from which address, it was paged.

@@ -37,7 +37,7 @@ prepare_machine() {
 }
 
 old_cluster_flags() {
-  echo "--cluster.advertise-address=${HOSTS[machine]}:9094 --cluster.peer=${HOSTS[3 - machine]}:9094"
+  echo "--cluster.advertise-address=${HOSTS[machine]}:9094 --cluster.peer=${HOSTS[machine == 1 ? 2 : 1]}:9094"
 }
 
 # create_certificate NAMES

@@ -19,8 +19,14 @@ start_podman() {
   import_stock_image
 }
 
-# Debian's binary, in the layout and with the user of the official image.
+# Debian's binary, in the layout and with the user of the official image. With $has_accounts, it also has its user names.
 import_stock_image() {
+  local user=65534
+  if "${has_accounts:-false}"; then
+    user=nobody
+    printf '%s\n' root:x:0:0::/root: nobody:x:65534:65534::/home: | install -D -m 644 /dev/stdin "$tree/root/stock/etc/passwd"
+    printf '%s\n' root:x:0: wheel:x:10:root nobody:x:65534: >"$tree/root/stock/etc/group"
+  fi
   install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
   succeeds sh -ec 'cd /root/stock
     ln -s sh bin/sed
@@ -29,9 +35,9 @@ import_stock_image() {
     install -D /usr/bin/prometheus-alertmanager bin/alertmanager
     install -D -m 644 -t etc/alertmanager /etc/prometheus/alertmanager.yml
     install -d -o nobody alertmanager
-    tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER 65534" \
+    tar --create . | "$0" import --change "ENTRYPOINT [\"/bin/alertmanager\"]" --change "USER $2" \
       --change "CMD $1" --change "VOLUME /alertmanager" --change "WORKDIR /alertmanager" - docker.io/prom/alertmanager' \
-    "$engine" "[\"${IMAGE_FLAGS/ /\", \"}\"]"
+    "$engine" "[\"${IMAGE_FLAGS/ /\", \"}\"]" "$user"
 }
 
 make_images() {

@@ -21,7 +21,7 @@ attach_selected() {
 }
 
 move_project() {
-  project docker '[+ ]' >"$tree$COMPOSE_FILE"
+  project '[+ ]' >"$tree$COMPOSE_FILE"
   deploy_and_join "$(guide_block block:docker-up)"
 }
 

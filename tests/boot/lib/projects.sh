@@ -5,28 +5,24 @@
 # Alertmanager's own default for the storage is not that of our recipes.
 readonly READER_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage.path=data/'
 
-# with_live_projects GUIDE: each machine has a Compose project, as the diff of that guide shows it before the change.
+# Each machine has a Compose project, as the diff of the Docker guide shows it before the change.
 with_live_projects() {
   with_two_machines
   on_each make_images
-  on_each start_project "$1"
+  on_each start_project
   cluster_is_live
   on_each remember_ports
 }
 
 start_project() {
   prometheus_files "$tree$PROJECT" alertmanager "${HOSTS[3 - machine]}"
-  project "$1" '[- ]' >"$tree$COMPOSE_FILE"
+  project '[- ]' >"$tree$COMPOSE_FILE"
   type_in 'docker compose up --detach'
 }
 
-# project GUIDE MARKS: prints a Compose file: the lines of that guide's diff with these marks, and the reader's own lines.
+# project MARKS: prints a Compose file: the lines of the Docker guide's diff with these marks, and the reader's own lines.
 project() {
-  local line change flags
-  case $1 in
-    docker) change=$(guide_block block:docker-live-change) ;;
-    pod) change=$(guide_block block:run-change) ;;
-  esac
+  local line flags
   flags="$READER_FLAGS $(old_cluster_flags)"
   while IFS= read -r line; do
     echo "$line"
@@ -36,7 +32,7 @@ project() {
       '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
       '    volumes:') printf '      - %s\n' ./alertmanager.yml:/etc/alertmanager/alertmanager.yml ${storage:+"$storage"} ;;
     esac
-  done < <(sed -n "s/^$2//p" <<<"$change")
+  done < <(guide_block block:docker-live-change | sed -n "s/^$1//p")
   [[ -z ${storage-} ]] || echo 'volumes: {data: {}}'
 }
 
@@ -115,8 +111,8 @@ start_own_project() {
 }
 
 deploy_own_project() {
-  printf ' %s\n' services: '  alertmanager:' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' '    volumes:' |
-    own_project >"$tree$COMPOSE_FILE"
+  printf ' %s\n' services: '  alertmanager:' '    restart: unless-stopped' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' \
+    '    volumes:' | own_project >"$tree$COMPOSE_FILE"
   type_in 'docker compose up --detach'
 }
 

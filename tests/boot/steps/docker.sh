@@ -33,7 +33,7 @@ docker_live_cluster() {
   with_two_machines
   on_each make_images
   use_machine 1 && start_container_unit
-  use_machine 2 && start_project docker
+  use_machine 2 && start_project
   selectors[machine1]=alertmanager
   cluster_is_live
   on_each remember_ports
@@ -60,7 +60,7 @@ docker_live_cluster() {
 # The guide's own diff, a prune, and the rollback.
 compose_live_cluster() {
   local storage=data:/alertmanager
-  with_live_projects docker
+  with_live_projects
   attach_live_containers
   on_each move_project
   add_strict
@@ -240,7 +240,7 @@ save_compose_file() {
 }
 
 restore_project() {
-  project docker '[- ]' >"$tree$COMPOSE_FILE"
+  project '[- ]' >"$tree$COMPOSE_FILE"
   deploy_and_join "$(guide_block block:docker-up)"
 }
 

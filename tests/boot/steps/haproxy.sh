@@ -1,4 +1,4 @@
-# Steps that type the migration guide for members whose gossip passes socat, and HAProxy with mutual TLS.
+# Steps that type the migration guide, and config/pod, for members whose gossip passes socat, and HAProxy with mutual TLS.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
@@ -72,6 +72,26 @@ containers_beside_proxy() {
   proxied_containers_move_and_return
   use_machine 1 && quick_restart type_in "$(guide_block block:haproxy-restart)"
   detach_proxied_containers
+}
+
+run_behind_haproxy() {
+  edit=edit_proxied_project plan=plan_script_change before_first_deploy=$(guide_block block:run-leave)
+  with_proxied_containers 0.0.0.0
+  start_proxied_alerts
+  move_pod_cluster
+  roll_back_pod_cluster
+  on_each shares_new_silence
+  plaintext_stayed_inside
+}
+
+# HAProxy holds the host's gossip port, and a socat that of the container.
+run_beside_proxy() {
+  edit=edit_proxies_too plan=plan_script_change next_step='as a quick restart' proxy_port=9094
+  script_waits=true with_proxied_containers 127.0.0.1
+  start_proxied_alerts
+  quick_pod_move block:quick-restart-proxied-containers
+  on_each shares_new_silence
+  plaintext_stayed_inside
 }
 
 # No script waits for its Alertmanager.
@@ -191,6 +211,44 @@ delete_gossip_sections() {
 restore_gossip_sections() {
   succeeds curl --silent --show-error --fail 127.0.0.1:8080/-/ready
   mv "$tree$PROXY_CONFIG"{.old,}
+}
+
+# The override file is for the guide's lines, so the reader's networks move into the Compose file.
+start_proxied_alerts() {
+  on_each merge_networks
+  start_prometheus 2
+  start_alerts
+}
+
+merge_networks() {
+  type_in 'docker compose config >merged && mv merged compose.yml && rm compose.override.yml'
+}
+
+# The script stays the entrypoint.
+plan_script_change() {
+  cp "$tree$START_SCRIPT" "$disk/start.sh"
+  plan_change
+  sed -i '/entrypoint:/d; /command:/d; /- .alertmanager$/d' "$disk/change.yml"
+}
+
+# edit_proxied_project STAGE: an editor replaces the script, so that the running shell keeps the old one.
+edit_proxied_project() {
+  local rules=
+  edit_project "$1"
+  [[ $1 == old ]] || rules="/^wait/d; /^setpriv/c $(guide_block block:run-script-change | sed -n 's/^+//p')"
+  sed "$rules" "$disk/start.sh" | install /dev/stdin "$tree$START_SCRIPT"
+  if [[ $1 == second ]]; then
+    sed -i '/^socat/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
+    sed -i '\#:/run/gossip#d' "$tree$COMPOSE_FILE"
+  fi
+}
+
+edit_proxies_too() {
+  edit_proxied_project "$1"
+  case $1 in
+    second) delete_gossip_sections ;;
+    old) restore_gossip_sections ;;
+  esac
 }
 
 # The checks

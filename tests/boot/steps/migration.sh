@@ -45,6 +45,16 @@ tls_containers() {
   underlay_was_encrypted 9094
 }
 
+# config/pod sends these members to the quick restart for their second deploy.
+run_with_tls() {
+  next_step='as a quick restart'
+  create_certificate "$THREE_HOSTS"
+  with_live_members start_tls_project 3
+  record_underlay
+  quick_pod_move block:quick-restart-containers
+  underlay_was_encrypted 9094
+}
+
 # ufw drops or rejects what comes in on either machine's hush0. No member listens on the overlay.
 firewalled_tunnels() {
   local blocked policy
@@ -167,7 +177,7 @@ proxied_services() {
 
 compose_migration() {
   local step number
-  with_live_projects docker
+  with_live_projects
   attach_live_containers
   for step in listen advertise last; do
     for number in 1 2; do
@@ -302,6 +312,6 @@ stop_proxy() {
 # migrate_project STEP: until the last step, the gossip port stays published.
 migrate_project() {
   [[ $1 != last ]] || { move_project && return; }
-  project docker '[-+ ]' | sed "s/--wait=30,/& --migrate, $1,/" >"$tree$COMPOSE_FILE"
+  project '[-+ ]' | sed "s/--wait=30,/& --migrate, $1,/" >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:docker-up)"
 }

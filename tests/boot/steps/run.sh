@@ -2,15 +2,68 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-run_quick_restart() {
-  with_live_members start_own_project
-  prepare_tunnels
-  on_each prepare_own_project
-  move_pod_cluster
-  pages_on_overlay
+has_accounts=true
 
-  on_each restore_old_file
+# Their storage ends with each container, so the members must hand their state to each other.
+run_live_cluster() {
+  with_live_members start_forgetful_project 3
+  move_pod_cluster
   roll_back_pod_cluster
+}
+
+# The pause exceeds the time for which a member redials a lost one.
+run_long_pause() {
+  with_live_members start_own_project
+  prepare_pod_machines
+  use_machine 1 && first_deploy
+  sleep 120
+  use_machine 2 && first_deploy
+  survives_reboot
+  sleep 330
+  on_each type_pod_block block:run-joined
+  use_machine 1 && rolling_deploy second
+  sleep 330
+  use_machine 2 && rolling_deploy second
+  finish_pod_move
+  stays_encrypted
+}
+
+# machine1's member runs as root, with the image's flags, and has its storage in an anonymous volume.
+run_lone_containers() {
+  prometheus=192.0.2.1
+  with_two_machines
+  on_each start_lone_project
+  on_each add_own_silence
+  type_on 2 block:run-inspect
+  shows block:run-inspected
+  prepare_new_pod_machines
+  sed -i 's/^strict = .*/strict = [0, 65534]/' "$work/hushwire.toml"
+  on_each copy_shared_file
+  on_each deploy_lone_project
+  on_each type_pod_block block:run-check
+  on_each gets_silence of-machine1
+  on_each gets_silence of-machine2
+  start_prometheus 2
+  start_alerts
+  nothing_is_lost
+}
+
+# Both containers have the lines of version 0.12's guide. Only the binary changes.
+run_upgrade_from_0_12() {
+  local new=$hushwire
+  prometheus=192.0.2.1
+  dpkg-deb --extract "$run/0.12.deb" "$work/old"
+  hushwire=$work/old/usr/bin/hushwire
+  with_two_machines
+  on_each with_shipped_file run.yml
+  sed -i 's#/var/run/wireguard:mode=700#/var/run:mode=755#' "$work"/machine?/tree"$COMPOSE_FILE"
+  start_new_pod_cluster
+  hushwire=$new
+  on_each upgrades
+  on_each type_pod_block block:run-check
+  said '✓ it can write its storage'
+  on_each member_pages_alone
+  nothing_is_lost
 }
 
 # What operators and accidents do to a Compose project. No command of ours follows any of it.
@@ -42,50 +95,58 @@ run_new_cluster() {
   test_alert_pages_once
 
   on_each delete_our_lines
-  restart_in_order "$(guide_block block:run-restart)"
+  on_each type_pod_block block:run-deploy
   on_each has_no_hushwire
   on_each gets_silence earlier
 }
 
 # The projects have other services, and an anonymous volume for the storage.
 run_operations() {
-  with_live_projects pod
-  prepare_tunnels
-  on_each prepare_project
+  local neighbours
+  with_live_projects
+  prepare_pod_machines
+  on_each add_foreign_services
+  neighbours=$(on_each other_containers)
   first_member_fails
-  on_each prepare_project
-  move_pod_cluster
+  port_is_forgotten
+  use_machine 2 && first_deploy
+  on_each type_pod_block block:run-joined
+  on_each rolling_deploy second
+  finish_pod_move
   on_each prometheus_reaches_members
   on_each keeps_ports
   imports_silences
   member_stays rotates_key
   upgrades
-  pages_on_overlay
-  quick_restart silences_survive_replacing_all "$(guide_block block:run-up)"
+  quick_restart silences_survive_replacing_all "$(guide_block block:run-deploy)"
 
-  on_each restore_old_file
   roll_back_pod_cluster
+  [[ $(on_each other_containers) == "$neighbours" ]] || fail "another service has changed: $(on_each other_containers)"
 }
 
 run_host_network() {
+  plan=plan_host_change
   with_live_members start_host_project
-  prepare_tunnels
-  on_each prepare_host_project
   move_pod_cluster
-  pages_on_overlay
-
-  on_each restore_old_file
   roll_back_pod_cluster "$(guide_block block:run-host-restore)"
 }
 
+run_rootless() {
+  plan=plan_rootless_change
+  with_live_members start_rootless_project
+  move_pod_cluster
+  roll_back_pod_cluster
+}
+
+# The three steps of hushwire(8).
 run_migration() {
-  with_live_members start_own_project
-  prepare_tunnels
-  sed -i /^strict/d "$work/hushwire.toml"
-  on_each copy_shared_file
-  on_each deploy_without_storage listen
-  on_each deploy_without_storage advertise
-  on_each deploy_without_storage
+  with_live_members start_forgetful_project
+  prepare_pod_machines
+  on_each deploy_stage first
+  sed -i s/=listen/=advertise/ "$work"/machine?/change.yml
+  on_each rolling_deploy first
+  sed -i s/=advertise/=listen/ "$work"/machine?/change.yml
+  on_each rolling_deploy second
   reset_capture
   on_each type_pod_block block:run-check
   stays_encrypted
@@ -95,7 +156,7 @@ run_third_machine() {
   local before
   with_two_machines
   on_each with_shipped_file run.yml
-  prepare_pod_machines
+  prepare_new_pod_machines
   on_each type_pod_block block:run-up
   on_each counts_members 2
   add_silence earlier
@@ -128,7 +189,7 @@ run_third_machine() {
 run_variants() {
   with_two_machines
   on_each with_shipped_file run.yml
-  prepare_pod_machines
+  prepare_new_pod_machines
   type_on 2 block:run-without-compose
 
   use_machine 1
@@ -166,17 +227,12 @@ podman_new_cluster() {
   saves_and_leaves 'systemctl stop alertmanager' 'systemctl stop alertmanager'
 }
 
-podman_quick_restart() {
-  engine=podman
+podman_live_cluster() {
+  engine=podman edit=edit_unit
   with_live_members start_old_unit
-  prepare_tunnels
-  on_each prepare_quadlet
   move_pod_cluster
   imports_silences
   member_stays rotates_key
-  pages_on_overlay
-
-  on_each write_old_unit
   roll_back_pod_cluster
 }
 
@@ -215,19 +271,50 @@ second_container_has_no_tunnel() {
   has_not_said 'overlay up'
 }
 
-# Alertmanager refuses a flag on machine1, and the reader rolls back.
+# Alertmanager refuses a flag on machine1, and the reader deploys the old file again.
 first_member_fails() {
   use_machine 1
+  edit_project first
   sed -i 's/^    command: --config.file/&-typo/' "$tree$COMPOSE_FILE"
-  between_pages type_failing "$(guide_block block:run-restart)"
+  between_pages type_failing "$(guide_block block:run-deploy)"
   pages_catch_up
-  on_each restore_old_file
-  quick_restart restart_in_order "$(guide_block block:run-restart)"
+  edit_project old
+  type_pod_block block:run-deploy
+  rejoins
+}
+
+# Neither machine publishes the tunnel's port, until the check of step 2 fails. machine1 then gets it.
+port_is_forgotten() {
+  on_each deploy_without_port
+  use_machine 1
+  type_failing "$(guide_block block:run-joined | sed 's/timeout 60/timeout 20/')"
+  type_failing "$(guide_block block:run-doctor)"
+  said "must publish the tunnel's port"
+  first_deploy
+}
+
+deploy_without_port() {
+  edit_project first
+  sed -i '/ports:/d; /51820/d' "$tree$PROJECT/compose.override.yml"
+  type_between_pages "$(guide_block block:run-deploy)"
+  rejoins
+}
+
+# One service has a Compose file of its own, and another one was stopped by hand.
+add_foreign_services() {
+  local idle='{image: neighbour, command: /bin/busybox sleep 9999, stop_signal: KILL}'
+  echo "services: {foreign: $idle}" >"$tree$PROJECT/foreign.yml"
+  sed -i "/^services:/a \  stopped: $idle" "$tree$COMPOSE_FILE"
+  type_in 'docker compose up --no-start stopped; docker compose --file foreign.yml up --detach'
+}
+
+other_containers() {
+  on docker ps --all --format '{{.Names}} {{.ID}} {{.State}}' | grep --invert-match alertmanager | sort
 }
 
 # The export gets another silence in place of one that the members have.
 imports_silences() {
-  use_machine 1
+  type_on 1 block:export-silences
   sed -i 's/"comment":"earlier"/"comment":"imported"/; s/"id":"......../"id":"00000000/' "$tree$PROJECT/silences.json"
   succeeds "$engine" cp /usr/bin/amtool "$(alertmanager_container):/bin/"
   type_pod_block block:run-import
@@ -249,8 +336,7 @@ rotates_key() {
 # roll_out_change SCRIPT: edits the shared file with sed, and loads it on each machine.
 roll_out_change() {
   sed -i "$1" "$work/hushwire.toml"
-  on_each copy_shared_file
-  on_each type_pod_block block:run-reload
+  reload_pod_machines
 }
 
 # The container must run the new file, and not keep the mount of the old one.
@@ -269,7 +355,7 @@ runs_alone_after() {
   sed "$1" config/pod/run.yml >"$tree$COMPOSE_FILE"
   type_failing "$(guide_block block:run-trial)"
   said "$2"
-  type_pod_block block:run-restart
+  type_pod_block block:run-deploy
   api /api/v2/status | grep --quiet '"status":"disabled"' || fail "the gossip port is open after $1"
   alert "alone$((++alerts))_"
   type_failing 'docker compose exec alertmanager hushwire doctor'
@@ -316,19 +402,35 @@ forgets_machine3() {
 
 # The reader's files
 
-prepare_project() {
-  project pod '[+ ]' | try_new_file
+start_forgetful_project() {
+  start_docker
+  printf ' %s\n' services: '  alertmanager:' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' '    volumes:' | own_project |
+    sed 's#--storage.path=/alertmanager#--storage.path=/tmp/data#' | deploy
 }
 
-prepare_own_project() {
-  changed_project | sed '/^    ports:$/a \      - 9093:9093' | try_new_file
+start_lone_project() {
+  local lines=('user: root' 'volumes: ["/etc/prometheus:/etc/alertmanager:ro"]')
+  ((machine == 1)) || lines=("command: $IMAGE_FLAGS" 'volumes: ["/etc/prometheus:/etc/alertmanager:ro", "data:/alertmanager"]')
+  start_docker
+  {
+    printf '%s\n' 'volumes: {data: {}}' services: '  alertmanager:'
+    printf '    %s\n' 'image: prom/alertmanager' 'ports: ["9093:9093"]' "${lines[@]}"
+  } | deploy
 }
 
-# deploy_without_storage [STEP]: one round of --migrate. The member's storage ends with its container.
-deploy_without_storage() {
-  changed_project | sed -e 's#--storage.path=/alertmanager#--storage.path=/tmp/data#' -e "s/ run,/&${1:+ --migrate=$1,}/" \
-    -e "/^    ports:$/a \      - 9093:9093${1:+\n      - 9094:9094\n      - 9094:9094/udp}" >"$tree$COMPOSE_FILE"
-  survives type_pod_block block:run-up
+deploy_lone_project() {
+  type_pod_block block:export-silences
+  edit_project second
+  passes_trial
+  type_pod_block block:run-deploy
+  reader_shell "$(guide_block block:run-doctor)" "$work/said" || true
+  said '✓ it can write its storage'
+  member_pages_alone
+}
+
+passes_trial() {
+  type_pod_block block:run-trial
+  said 'alertmanager, version'
 }
 
 start_host_project() {
@@ -336,19 +438,35 @@ start_host_project() {
   printf ' %s\n' services: '  alertmanager:' '    network_mode: host' '    volumes:' | own_project | deploy
 }
 
-prepare_host_project() {
-  changed_project | sed 's/^    ports:$/    network_mode: host/; /51820/d' |
-    try_new_file "$(guide_block block:run-trial | sed 's/compose/& -p trial/')"
+plan_host_change() {
+  plan_change
+  sed -i '/ports:/d; /51820/d' "$disk/change.yml"
 }
 
-# Prints the reader's file with the guide's change. That file has a section `volumes` already.
-changed_project() {
-  guide_block block:run-change | sed '/^-/d; /unless you mount a volume/d; /^+volumes:/,$d' | own_project
-  guide_block block:run-change | sed '1,/^+volumes:/d; s/^+//'
+# Docker runs as the user `monitor`. The commands reach it through the usual path of its socket.
+start_rootless_project() {
+  # A user may mount /proc and /sys only if they are fully visible somewhere, and systemd-nspawn hides parts of them.
+  succeeds sh -ec 'useradd --create-home monitor; chmod 755 /root
+    mkdir /mnt/proc /mnt/sys; mount -t proc proc /mnt/proc; mount -t sysfs sys /mnt/sys
+    ln -s /run/rootless/docker.sock /run/docker.sock'
+  succeeds systemd-run --uid monitor --property RuntimeDirectory=rootless --property Delegate=yes --property KillMode=mixed \
+    --setenv XDG_RUNTIME_DIR=/run/rootless --setenv DOCKERD_ROOTLESS_ROOTLESSKIT_SLIRP4NETNS_SANDBOX=false \
+    /usr/share/docker.io/contrib/dockerd-rootless.sh --exec-opt native.cgroupdriver=cgroupfs
+  until_true 60 on sh -c 'docker info | grep rootless' || fail 'rootless Docker does not start'
+  import_stock_image
+  deploy_own_project
+}
+
+plan_rootless_change() {
+  type_in 'mv /etc/hushwire . && chown -R monitor hushwire'
+  # The test saves the shared file through this link.
+  ln -s "..$PROJECT/hushwire" "$tree/etc/hushwire"
+  plan_change
+  sed -i 's#- /etc/hushwire:#- ./hushwire:#' "$disk/change.yml"
 }
 
 delete_our_lines() {
-  sed -i -e '/user:/d; /cap_add:/d; /devices:/d; s/"51820[^ ]* //g; /hushwire/d' \
+  sed -i -e '/user:/d; /cap_add:/d; /devices:/d; /tmpfs:/d; s/"51820[^ ]* //g; /hushwire/d' \
     -e '/--storage.path/a \      - --cluster.listen-address=' "$tree$COMPOSE_FILE"
 }
 
@@ -357,8 +475,9 @@ deploy_own_image_and_script() {
   guide_block block:run-own-image >"$tree$PROJECT/Dockerfile"
   type_in 'docker build --tag own - <Dockerfile'
   sed -e 's#image: .*#image: own\n    init: true#; /entrypoint:/,/--storage.path/d; \#/usr/local/bin#d' \
-    -e '/ user: /r '<(guide_block block:run-own-entrypoint) config/pod/run.yml | try_new_file
-  type_pod_block block:run-restart
+    -e '/ user: /r '<(guide_block block:run-own-entrypoint) config/pod/run.yml >"$tree$COMPOSE_FILE"
+  passes_trial
+  type_pod_block block:run-deploy
 }
 
 start_old_unit() {
@@ -382,9 +501,13 @@ write_old_unit() {
   fi
 }
 
-prepare_quadlet() {
+# edit_unit STAGE: the shipped Quadlet gets the old flags, and in the first stage the old ports.
+edit_unit() {
+  local rules
+  rules="/^DropCapability/d; /^NoNewPrivileges/d; /^Exec=/s/\$/ $(old_cluster_flags)/"
+  [[ $1 != old ]] || { write_old_unit && return; }
+  [[ $1 == second ]] || rules+='; s/^Exec=run/& --migrate=listen/; s#^PublishPort=51820:51820\(.*\)#&\nPublishPort=9094:9094\1#'
   rm -f "$tree$UNITS/alertmanager.service"
-  cp config/pod/run.container "$tree$QUADLETS/alertmanager.container"
+  sed "$rules" config/pod/run.container >"$tree$QUADLETS/alertmanager.container"
   type_pod_block block:quadlet-check
-  said 'alertmanager, version'
 }

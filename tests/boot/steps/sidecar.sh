@@ -1,23 +1,22 @@
-# Steps for the sidecar of config/pod: its section of the guide, its Quadlet pod, and the change to `hushwire run`.
+# Steps for the sidecar of config/pod: its guide, its Quadlet pod, and the change to `hushwire run`.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 has_sidecar=true
 
-sidecar_quick_restart() {
+sidecar_live_cluster() {
+  plan=plan_sidecar
   with_live_members start_own_project
   on_each build_hushwire_image
-  prepare_tunnels
-  on_each prepare_sidecar
   move_pod_cluster
   on_each install_sidecar_unit
   on_each sidecar_is_healthy
   deploys_change
-  pages_on_overlay
 
+  undo_second_deploy
   type_on_each block:sidecar-remove-unit
-  on_each restore_old_file
-  roll_back_pod_cluster
+  edit=edit_all_but_sidecar sidecar_commands=block:sidecar-remove on_each deploy_stage old
+  has_rolled_back
 }
 
 # Docker starts the two containers in any order, so it restarts several times.
@@ -60,7 +59,7 @@ podman_pod() {
   with_two_machines
   on_each with_shipped_file podman/alertmanager.container
   on_each build_hushwire_image
-  prepare_pod_machines
+  prepare_new_pod_machines
   on_each start_pod
   on_each type_pod_block block:run-check
   on_each counts_members 2
@@ -93,40 +92,51 @@ install_sidecar_unit() {
   type_in "$(guide_block block:sidecar-unit)"
 }
 
-# Gives the reader's file the guide's change, and two services of the shipped file.
-prepare_sidecar() {
-  {
-    guide_block block:sidecar-change | sed '/^-/d; /unless you mount a volume/d' | own_project |
-      sed -e '/^services:$/r '<(sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' config/pod/alertmanager-owns.yml) \
-        -e '/^    ports:$/a \      - 9093:9093'
-    printf '  %s: {}\n' launcher hushwire
-  } | try_new_file "docker compose run --rm launcher && $(guide_block block:run-trial)"
+# Writes the guide's lines to $disk/change.yml.
+plan_sidecar() {
+  guide_block block:sidecar-change | sed 's/^[+ ]//' >"$disk/change.yml"
+  sidecar_services >>"$disk/change.yml"
+}
+
+# Prints the two services of the shipped file, and their volumes.
+sidecar_services() {
+  sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' config/pod/alertmanager-owns.yml
+  echo 'volumes: {launcher: {}, hushwire: {}}'
+}
+
+edit_all_but_sidecar() {
+  edit_project "$1"
+  { echo services: && sidecar_services; } >"$tree$PROJECT/compose.override.yml"
 }
 
 # A neighbour depends on Alertmanager, and has a change that is not deployed yet.
 deploys_change() {
   local name before neighbour="image: prom/alertmanager, command: $ALONE"
   use_machine 1
-  echo "services: {neighbour: {$neighbour}}" >"$tree$PROJECT/compose.override.yml"
+  sed -i "/^services:/a \  neighbour: {$neighbour}" "$tree$COMPOSE_FILE"
   type_in 'docker compose up --detach neighbour'
   name=$(member_name) before=$(container_process "$(on docker ps --quiet --filter name=neighbour)")
-  echo "services: {alertmanager: {labels: [deployed]}, neighbour: {$neighbour, labels: [pending], depends_on: [alertmanager]}}" \
-    >"$tree$PROJECT/compose.override.yml"
+  sed -i -e '/^  neighbour:/s/}$/, labels: [pending], depends_on: [alertmanager]}/' -e '/^  alertmanager:/a \    labels: [deployed]' \
+    "$tree$COMPOSE_FILE"
   type_between_pages "$(guide_block block:sidecar-deploy)"
   (use_machine 2 && api /api/v2/status) >"$work/said"
   ! grep "$name" "$work/said" || fail 'the old member has not announced its leave'
   [[ $(on docker ps --quiet --filter label=deployed) ]] || fail 'the container was not replaced'
   on test -e "/proc/$before" || fail 'the neighbour was restarted'
-  rm "$tree$PROJECT/compose.override.yml"
   type_pod_block block:run-check
+  rejoins
 }
 
 # The shipped file for `run` is that of the sidecar with the guide's changes.
 change_to_run() {
   type_pod_block block:sidecar-remove-unit
-  try_new_file <config/pod/run.yml
-  type_between_pages "$(guide_block block:sidecar-to-run)"
+  cp config/pod/run.yml "$tree$COMPOSE_FILE"
+  { echo services: && sidecar_services; } >"$tree$PROJECT/compose.override.yml"
+  type_between_pages "$(guide_block block:sidecar-remove)"
+  rm "$tree$PROJECT/compose.override.yml"
+  type_pod_block block:run-joined
   rejoins
+  member_pages_alone
   [[ $(on docker ps --all --quiet | wc -l) == 1 ]] || fail "the sidecar stays: $(on docker ps --all)"
 }
 

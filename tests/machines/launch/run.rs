@@ -382,12 +382,12 @@ fn doctor_names_the_setting_for_a_taken_gossip_port_and_then_the_restart() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
     let neighbour = host.machine.udp("0.0.0.0:9094").unwrap();
-    let member = host.start();
+    let _member = host.start();
     let said = host.doctor_says("set `[gossip] port` to a port that is free");
     assert!(said.contains("✗ it runs alone, because another program listens on"), "{said}");
 
     drop(neighbour);
-    member.wait_for_members(&members(1, Family::V4), seconds(60));
+    host.doctor_says("✓ it listens on 10.99.0.1:9094");
     let head = GOSSIP_ONLY.replace("9094", "9095") + "[gossip]\nport = 9095\n";
     host.write_file(&shared_file(&head, &host.identities));
     host.doctor_says("[gossip] port is now 9095 restart `hushwire run`");
