@@ -226,7 +226,10 @@ causes! {
         fix: "allow the TCP and the UDP port of Alertmanager's cluster in your copy of the file, and roll that out",
     }
     DifferentFile = "different_file", Identified, "Different files", PeerBlocks {
-        message: "{machine} runs with a different configuration file than {peer}" + ": {detail}",
+        message: "{machine} runs with a different configuration file than {peer}",
+        // Dropped packets do not prove that the settings differ, and a report has only the hash of
+        // the text.
+        with_detail: "{detail}, and the texts of their configuration files differ",
         fix: "copy the right file to all machines, then run `hushwire reload` on them",
     }
     DisallowedSource = "disallowed_source", Identified, "Different files", PeerBlocks {

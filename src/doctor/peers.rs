@@ -283,9 +283,10 @@ impl Prober<'_> {
         let check = Check::passed(format!("up, last datagram {age} ago"));
         let files = self.view.direct_report(peer).zip(self.status.configuration.as_ref());
         match files.filter(|(there, here)| there.configuration != here.hash) {
-            // A different file is not a failure, because machines may have settings of their own.
+            // A report has only the hash of the text. Even other settings would be no failure,
+            // because machines may have some of their own.
             Some(_) if !self.is_pod => check.with_fix(
-                "it runs with a different configuration file: unless that is intended, copy the right one, and reload",
+                "the text of its configuration file differs from ours, perhaps only in comments or layout",
             ),
             // In Kubernetes, each site renders its own file, and only the `[[peer]]` blocks must
             // agree. A report lists only the machines that both ends know, so a shorter list means

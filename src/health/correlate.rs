@@ -364,8 +364,8 @@ mod tests {
                     it.machines[1].report.as_mut().unwrap().configuration = 2;
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with a different configuration file than machine1: machine1 sends packets to machine2 from \
-                 outside its allowed_ips: 10.99.0.1",
+                "machine1 sends packets to machine2 from outside its allowed_ips: 10.99.0.1, and the \
+                 texts of their configuration files differ",
             ),
             (
                 // New connections of machine 1 get no answer.
@@ -374,8 +374,8 @@ mod tests {
                     say(it, 1, 2, Trouble::FirewallThere);
                     say(it, 2, 1, Trouble::DisallowedSource([10, 99, 0, 1].into()));
                 },
-                "machine2 runs with a different configuration file than machine1: machine1 sends packets to machine2 from \
-                 outside its allowed_ips: 10.99.0.1",
+                "machine1 sends packets to machine2 from outside its allowed_ips: 10.99.0.1, and the \
+                 texts of their configuration files differ",
             ),
             (
                 // Machine 1 is new, and machine 2 has not got the new file.
