@@ -153,6 +153,19 @@ tests:
           - labels: ALERTS{alertname="HushwireConfigInconsistent", alertstate="firing", severity="warning", job="hushwire"}
             value: 1
 
+  - name: the same settings in another layout, and one text under two versions
+    interval: 1m
+    input_series:
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="layout", instance="machine1"}', values: "1x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="layout", instance="machine2"}', values: "2x30" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="layout", instance="machine1"}', values: "7x30" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="layout", instance="machine2"}', values: "7x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="upgrade", instance="machine1"}', values: "1x30" }
+      - { series: 'hushwire_config_hash{job="hushwire", namespace="upgrade", instance="machine2"}', values: "1x30" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="upgrade", instance="machine1"}', values: "7x30" }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 25m }
+
   - name: a file with errors
     interval: 15s
     input_series:

@@ -195,9 +195,13 @@ groups:
             {{ $labels.instance }}.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
 
+      # Versions before 0.13 hash only the text, so machines with the same text count as equal too.
       - alert: HushwireConfigInconsistent
         expr: |
-          count without (config_hash) (
+          count without (settings_hash) (
+            count_values by (job, namespace, hushwire_config) ("settings_hash", hushwire_settings_hash or hushwire_config_hash)
+          ) != 1
+          and count without (config_hash) (
             count_values by (job, namespace, hushwire_config) ("config_hash", hushwire_config_hash)
           ) != 1
         for: 15m
@@ -205,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: Machines have different configurations.
-          description: hushwire runs with {{ $value }} different configurations. All machines should have the same file.
+          description: hushwire runs with {{ $value }} different configurations. All machines should have the same settings.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireconfiginconsistent
 
       - alert: HushwireFailedReload

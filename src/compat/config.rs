@@ -82,6 +82,7 @@ impl Config {
             warnings: old.warnings,
             strict: Default::default(),
             key_files: Default::default(),
+            settings_hash: 0,
         }
     }
 

@@ -52,6 +52,7 @@ impl From<Status> for DaemonState {
             fallbacks,
             status,
             members: None,
+            settings_hash: None,
         }
     }
 }

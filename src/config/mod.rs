@@ -35,6 +35,7 @@ mod preshared;
 mod revoked;
 mod section;
 mod service;
+mod settings_hash;
 mod site;
 pub(crate) mod strict;
 mod syntax;

@@ -43,6 +43,8 @@ pub(crate) struct Config {
     /// Values that may not have the effect that the operator expects, each with its position in the
     /// file.
     pub(crate) warnings: Vec<String>,
+    /// The hash of the values in the file, which is the same for any layout.
+    pub(crate) settings_hash: u64,
 }
 
 impl Config {

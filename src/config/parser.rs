@@ -20,7 +20,7 @@ use super::section::{Section, boolean, number};
 use super::service::hint_to_open;
 use super::strict::{self, Strict};
 use super::syntax::document;
-use super::{Interface, Mtu, Rule, own_netns, text, values};
+use super::{Interface, Mtu, Rule, own_netns, settings_hash, text, values};
 use crate::sys::file;
 use crate::tunnel::Gossip;
 
@@ -210,6 +210,7 @@ pub(super) fn read_document<'a>(
         docker_socket: socket,
         metrics,
         warnings: Vec::new(),
+        settings_hash: settings_hash::of(document),
     });
     Parsed { for_all, interface: section, key_files: files, address, blocks, are_blocks_valid }
 }

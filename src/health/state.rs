@@ -41,6 +41,9 @@ pub(crate) struct DaemonState {
     /// The number of Alertmanagers in the configuration; `None` for a bare device.
     #[serde(default)]
     pub(crate) members: Option<usize>,
+    /// The hash of the values in the configuration file; `None` for a bare device.
+    #[serde(default)]
+    pub(crate) settings_hash: Option<u64>,
 }
 
 impl DaemonState {

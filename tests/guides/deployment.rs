@@ -217,6 +217,13 @@ fn dashboard_keeps_clusters_apart() {
         }
     }
 
+    // A fourth cluster has one configuration, in two layouts.
+    for text in ["4", "5"] {
+        let target = format!("{{job='hushwire', namespace='c', instance='{text}'}}");
+        series.push(json!({"series": format!("hushwire_config_hash{target}"), "values": text}));
+        series.push(json!({"series": format!("hushwire_settings_hash{target}"), "values": "6"}));
+    }
+
     let dashboard = include_str!("../../config/prometheus/dashboard.json");
     let dashboard = dashboard.replace("$job", "hushwire").replace("$__rate_interval", "5m");
     let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");

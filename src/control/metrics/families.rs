@@ -42,6 +42,11 @@ pub(super) fn render(status: &DaemonState, format: Format) -> String {
         "Number of Alertmanagers that the cluster of this machine should have; 0 if the machine has none.",
         status.members.map(|count| ([], count as f64)),
     );
+    out.add::<&str, 0>(
+        "hushwire_settings_hash",
+        "Hash of the settings in use, which ignores the layout and the comments of the file.",
+        status.settings_hash.map(|hash| ([], hash as f64)),
+    );
     add_peers(status, &mut out);
     add_pairs(status, &mut out);
     add_fallbacks(status, &mut out);

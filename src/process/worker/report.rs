@@ -90,6 +90,7 @@ pub(in crate::process) fn status(
         symptoms: reading.symptoms.clone(),
         fallbacks,
         members: Some(config.member_count()),
+        settings_hash: Some(config.settings_hash),
     }
 }
 
@@ -141,6 +142,7 @@ pub(in crate::process) fn bare(
         symptoms,
         fallbacks: BTreeMap::new(),
         members: None,
+        settings_hash: None,
     }
 }
 

@@ -4,17 +4,18 @@
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 
 use hushwire::health::status::{PeerStatus, Status};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::alertmanager::Alertmanager;
 use crate::support::http;
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
-use crate::support::process::Process;
+use crate::support::process::{Process, need};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
@@ -249,6 +250,57 @@ fn metrics_agree_with_status() {
     let file = scratch.path().join("metrics");
     std::fs::write(&file, text).unwrap();
     machine.run("sh", &["-c", &format!("promtool check metrics < {}", file.display())]);
+}
+
+#[test]
+fn only_another_setting_makes_the_configurations_inconsistent() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let file = shared_file(&head(":9586"), &identities);
+    let hashes = |text: &str| -> Vec<String> {
+        let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], text);
+        tunnel.wait_until_attached();
+        let (_, scrape) = page(lab.machine(1), "/metrics");
+        tunnel.process().terminate(seconds(20));
+        let samples = scrape.lines().filter(|line| line.starts_with("hushwire_"));
+        samples.filter(|line| line.contains("_hash ")).map(String::from).collect()
+    };
+    // Version 0.12 has only the hash of the text.
+    let of_0_12 = |samples: &[String]| {
+        Vec::from_iter(samples.iter().filter(|it| it.starts_with("hushwire_config_hash")).cloned())
+    };
+
+    let ours = hashes(&file);
+    let other_layout = hashes(&format!("# Ours.\n\n{}", file.replace('\n', "\r\n  ")));
+    let other_setting = hashes(&file.replace("[metrics]", "[gossip]\nresend = \"9s\"\n[metrics]"));
+    assert!(!fires([&ours, &other_layout]));
+    assert!(!fires([&ours, &of_0_12(&ours)]));
+    assert!(fires([&ours, &other_setting]));
+    assert!(fires([&ours, &of_0_12(&other_setting)]));
+}
+
+/// Returns true if promtool fires `HushwireConfigInconsistent` for two machines with these samples.
+fn fires(machines: [&[String]; 2]) -> bool {
+    let mut series = Vec::new();
+    for (instance, samples) in machines.iter().enumerate() {
+        for (name, value) in samples.iter().filter_map(|sample| sample.split_once(' ')) {
+            let name = format!("{name}{{job='hushwire', instance='{instance}'}}");
+            series.push(json!({"series": name, "values": format!("{value}x30")}));
+        }
+    }
+    let no_alert = json!({"expr": "ALERTS{alertstate='firing'}", "eval_time": "20m"});
+    let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": [no_alert]});
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/config/prometheus/alerts.yml");
+
+    let scratch = Scratch::new("rules");
+    let file = scratch.path().join("test.yml");
+    let text = json!({"rule_files": [rules], "tests": [test]}).to_string();
+    std::fs::write(&file, text).expect("cannot write a file");
+    let output = Command::new(need("promtool")).args(["test", "rules"]).arg(file).output();
+    let output = output.expect("cannot start promtool");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || said.contains("HushwireConfigInconsistent"), "{said}");
+    !output.status.success()
 }
 
 #[test]
