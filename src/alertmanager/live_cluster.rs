@@ -134,8 +134,8 @@ impl Exception {
             ),
             Self::OneAddress(ip) => format!(
                 "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a rolling \
-                 restart instead, first run `hushwire attach {unit} --migrate listen` on each machine, or give a \
-                 container's launcher that option"
+                 restart instead, first run `hushwire attach {unit} --migrate listen` on each machine, two minutes \
+                 apart, or give a container's launcher that option"
             ),
         }
     }
@@ -194,7 +194,7 @@ pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice
             (_, None) => {
                 let proxies = if local.is_proxied { proxy_advice() + ". " } else { String::new() };
                 Advice::Member(format!(
-                    "Alertmanager {finding}. Move its members one after the other, each when \
+                    "Alertmanager {finding}. Move its members one after the other, two minutes apart, each when \
                      `hushwire wait --joined` passes. {proxies}Here, {}",
                     fix()
                 ))

@@ -18,7 +18,7 @@ pub(super) fn check(container: &Inspected, docker: &Docker<'_>) -> Result<Option
     };
 
     let mut fix =
-        "on one machine at a time, remove it without its volumes, and create it again without \
+        "on one machine at a time, two minutes apart, remove it without its volumes, and create it again without \
         --volumes-from."
             .to_owned();
     let options = volumes_from::replacement(details);

@@ -42,8 +42,10 @@ use crate::text::{shell, wrap};
 /// restarted. None of its files is edited, and your later changes to them take
 /// effect. For a wrapper script, this prints the line to change.
 ///
-/// Move a live cluster one machine after the other. Its member is restarted only
-/// if `hushwire wait --joined` passes, and rolled back unless that passes again.
+/// Move a live cluster one machine at a time, two minutes apart. Its member is
+/// restarted only if `hushwire wait --joined` passes, and rolled back unless that
+/// passes again.
+///
 /// Members with TLS, on one address, or with a proxy on the gossip port take the
 /// quick restart instead: see /usr/share/doc/hushwire/migration/README.md.
 ///
@@ -95,7 +97,7 @@ pub(crate) struct AttachArgs {
 /// rejoin its cluster.
 ///
 /// For docker:NAME, this undoes attach, except for the launcher's copy. First
-/// deploy the old containers on all machines.
+/// deploy the old containers on all machines, two minutes apart.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,

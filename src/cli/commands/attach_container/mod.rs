@@ -51,7 +51,7 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// guides have further steps before the first deploy.
 const NOT_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
-    after the other.";
+    after the other, two minutes apart.";
 const MIGRATION_ORDER: &str =
     "Attach the containers on all machines first, and see MIGRATION in `man hushwire`.";
 
@@ -372,7 +372,7 @@ fn refuse_stranding(config: &Config) -> Result<(), Failure> {
     };
 
     Err(refusal(format_args!(
-        "{} {harm}. First deploy the old file on all machines, or stop this member",
+        "{} {harm}. First deploy the old file on all machines, two minutes apart, or stop this member",
         member.process.describe()
     )))
 }
@@ -525,7 +525,7 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
 fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
-        "For a new cluster: Once all machines are attached, deploy as in step 3 of \"A new cluster\" in {DOCKER_GUIDE}"
+        "For a new cluster: Once all machines are attached, deploy two minutes apart, as in step 3 of \"A new cluster\" in {DOCKER_GUIDE}"
     );
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
