@@ -12,6 +12,8 @@ use crate::text::{shell, wrap};
 
 /// The name by which a Compose file refers to a volume that was anonymous.
 const VOLUME_KEY: &str = "alertmanager-storage";
+/// The comment beside that name. The old file would give the container a new, empty volume.
+const KEEP: &str = "  # keep this in a rollback";
 
 /// The lines to add to a container's definition.
 pub(crate) struct Additions<'a> {
@@ -112,11 +114,15 @@ impl<'a> Additions<'a> {
         let volumes = self.volumes(VOLUME_KEY);
         if !volumes.is_empty() {
             text += "    volumes:\n";
-            text.extend(volumes.iter().map(|volume| format!("      - {}\n", yaml(volume))));
+        }
+        for volume in &volumes {
+            let comment = if volume.starts_with(VOLUME_KEY) { KEEP } else { "" };
+            text += &format!("      - {}{comment}\n", yaml(volume));
         }
         if let Some(Mount { name, .. }) = self.volume {
-            text +=
-                &format!("volumes:\n  {VOLUME_KEY}:\n    external: true\n    name: \"{name}\"\n");
+            text += &format!(
+                "volumes:\n  {VOLUME_KEY}:{KEEP}\n    external: true\n    name: \"{name}\"\n"
+            );
         }
         text
     }
@@ -239,9 +245,9 @@ services:
     volumes:
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro
-      - alertmanager-storage:/alertmanager
+      - alertmanager-storage:/alertmanager  # keep this in a rollback
 volumes:
-  alertmanager-storage:
+  alertmanager-storage:  # keep this in a rollback
     external: true
     name: "1e5"
 
