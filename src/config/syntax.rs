@@ -63,6 +63,12 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         );
     }
 
+    // Do not quote such a line, because the command in it may have a secret.
+    if begins_with_prompt(line) {
+        let hint = "delete this line, and keep only what the commands have printed";
+        return not_toml(start_of_line, "it looks like a pasted shell prompt", hint);
+    }
+
     // The parser reports "invalid boolean" for any unquoted value that begins with t or f, so check
     // whether a boolean was really meant.
     let word = after.split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
@@ -134,6 +140,26 @@ fn not_toml(at: usize, problem: &str, hint: &str) -> (usize, ValueError) {
     (at, ValueError::new(format!("this is not TOML: {problem}")).hint(hint))
 }
 
+/// Returns true if a line begins like `$ `, `host# `, `user@host:~$ ` or `[root@host ~]# `.
+fn begins_with_prompt(line: &str) -> bool {
+    let line = line.trim_start();
+    let ends_prompt = |(at, sign): &(usize, &str)| {
+        line[at + sign.len()..].chars().next().is_none_or(char::is_whitespace)
+    };
+    let Some((at, sign)) = line.match_indices(['$', '#', '%', '>', '❯']).find(ends_prompt) else {
+        return line.starts_with('➜');
+    };
+
+    // Anything else before the sign may be a setting or a section, followed by a comment.
+    let prompt = &line[..at];
+    let is_one_word = !prompt.contains(char::is_whitespace) && !prompt.starts_with(['[', ']']);
+    let is_comment = ["#", ">"].contains(&sign)
+        && !prompt.starts_with(|c: char| c.is_alphabetic() || "[(/~".contains(c));
+    !prompt.contains(['=', '"', '\''])
+        && !is_comment
+        && (is_one_word || prompt.contains(['@', '~']) || prompt == "/ ")
+}
+
 fn is_filter_header(line: &str) -> bool {
     line.split_whitespace().collect::<String>().starts_with("[filter]")
 }
@@ -170,6 +196,43 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+
+    #[test]
+    fn pasted_prompt_is_named_and_not_quoted() {
+        let error = |line: &str| {
+            let text = format!("[gossip]\n{line}\n[filter]\n");
+            document(&text, &Report::new(Path::new("t.toml"), &text)).unwrap_err().to_string()
+        };
+        for prompt in [
+            "root@machine1:~#",
+            "(venv) me@machine1:/etc/hushwire$",
+            "[root@machine1 ~]#",
+            "machine1:~ #",
+            "machine1#",
+            "bash-5.2$",
+            "me@laptop ~ %",
+            "me@laptop ~>",
+            "/ #",
+            "$",
+            "➜  ~",
+        ] {
+            for command in ["", " TOKEN=secret hushwire init --address 10.99.0.1"] {
+                let error = error(&format!("{prompt}{command}"));
+                assert!(error.starts_with("t.toml:2:1: "), "{prompt}: {error}");
+                assert!(error.contains("shell prompt") && !error.contains("secret"), "{error}");
+            }
+        }
+        for line in [
+            "[gossip]# again",
+            "port = 90 94 # me@home",
+            "port # none",
+            "a = $ b",
+            "9094# x",
+            "> [filter]",
+        ] {
+            assert!(!error(line).contains("prompt"), "{line}");
+        }
+    }
 
     #[test]
     fn hint_is_about_the_mistake() {
