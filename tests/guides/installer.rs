@@ -86,6 +86,8 @@ fn every_page_is_installed_with_working_links() {
             assert_ne!(file, "README.md", "{}: the page links to itself", folder.display());
         }
     }
+    // The guides link to the index for its glossary.
+    assert!(fs::read_to_string(installed.join("README.md")).unwrap().contains("\n## Glossary\n"));
 }
 
 #[test]
