@@ -136,7 +136,7 @@ pub(super) fn detached_fix(facts: &Facts, interface: &InterfaceStatus) -> Option
     };
     let engine = if is_podman(&container.socket) { "podman" } else { "docker" };
     let start = match (&container.which, container.which.compose_service()) {
-        (_, Some((_, service))) => format!("compose up --detach {service}"),
+        (_, Some((_, service))) => format!("compose up --detach --no-deps {service}"),
         (Selector::Name(name), None) => format!("start {name}"),
         (Selector::Label(_), None) => "start NAME".to_owned(),
     };

@@ -18,6 +18,11 @@ use crate::config::{self, parser};
 use crate::sys::platform::{self, NOT_ROOT_FIX};
 
 const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
+/// The steps after the first deploy, for members that can take a rolling restart and for others.
+const ROLLING_STEP: &str = "`hushwire wait --joined` must pass on each machine. Then delete \
+    --migrate=listen, on one machine at a time, two minutes apart";
+const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in config/pod/README.md: \
+    `hushwire wait --tunnels`, and then a quick restart, which needs lasting storage";
 
 /// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `path` is its
 /// configuration file, and `in_use` the configuration of the tunnel, if that runs.
@@ -176,24 +181,22 @@ fn after_first_deploy(flags: &Flags, config: &Config) -> String {
                 restart `hushwire run` here"
             .to_owned();
     }
+    if let Some(port) = flags.gossip_port().filter(|port| *port != config.gossip_port()) {
+        return format!(
+            "it gossips on port {port}: set `[gossip] port` to that in the shared file, allow it \
+             in [filter], and restart `hushwire run`. If a proxy has port {}, {QUICK_STEP}",
+            config.gossip_port()
+        );
+    }
+
     // The launcher has left Alertmanager its old address if a proxy holds the port.
     let listens = flags.value(LISTEN).and_then(|address| address.parse::<SocketAddr>().ok());
     let is_proxied = listens.is_some_and(|address| !address.ip().is_unspecified());
-    if flags.has_tls() || is_proxied {
-        return "once all members have had it, `hushwire wait --tunnels` must pass on each \
-                machine. Then take the second deploy, without --migrate=listen, as a quick restart"
-            .to_owned();
-    }
-    match flags.gossip_port() {
-        Some(port) if port != config.gossip_port() => format!(
-            "it gossips on port {port}: set `[gossip] port` to that in the shared file, allow it \
-             in [filter], and restart `hushwire run`"
-        ),
-        _ => "check that a new test alert to this member alone pages. Once all members have had \
-              the first deploy, `hushwire wait --joined` must pass on each machine. Then delete \
-              --migrate=listen, on one machine at a time, two minutes apart"
-            .to_owned(),
-    }
+    let next = if flags.has_tls() || is_proxied { QUICK_STEP } else { ROLLING_STEP };
+    format!(
+        "check that a new test alert to this member alone pages. Once all members have had the \
+         first deploy, {next}"
+    )
 }
 
 /// Returns true if `failure`, which is about Alertmanager's gossip port, explains a check.

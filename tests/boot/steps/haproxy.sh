@@ -86,7 +86,7 @@ run_behind_haproxy() {
 
 # HAProxy holds the host's gossip port, and a socat that of the container.
 run_beside_proxy() {
-  edit=edit_proxies_too plan=plan_script_change next_step='as a quick restart' proxy_port=9094
+  edit=edit_proxies_too plan=plan_script_change next_step='then a quick restart' proxy_port=9094
   script_waits=true with_proxied_containers 127.0.0.1
   start_proxied_alerts
   quick_pod_move block:quick-restart-proxied-containers

@@ -47,7 +47,7 @@ tls_containers() {
 
 # config/pod sends these members to the quick restart for their second deploy.
 run_with_tls() {
-  next_step='as a quick restart'
+  next_step='then a quick restart'
   create_certificate "$THREE_HOSTS"
   with_live_members start_tls_project 3
   record_underlay

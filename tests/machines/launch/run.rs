@@ -374,7 +374,7 @@ fn first_deploy_keeps_the_old_flags_while_a_proxy_has_the_gossip_port() {
         host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
     member.wait_until_it_answers();
     logs(member.process(), "another program has port 9094");
-    host.doctor_says("without --migrate=listen, as a quick restart");
+    host.doctor_says("and then a quick restart, which needs lasting storage");
 }
 
 #[test]
