@@ -466,7 +466,7 @@ plan_rootless_change() {
 }
 
 delete_our_lines() {
-  sed -i -e '/user:/d; /cap_add:/d; /devices:/d; /tmpfs:/d; s/"51820[^ ]* //g; /hushwire/d' \
+  sed -i -e 's/^    user: .*/    user: "65534"/; /entrypoint:/s/\[.* --, /[/; /cap_add:/d; /devices:/d; /tmpfs:/d; s/"51820[^ ]* //g; /hushwire/d' \
     -e '/--storage.path/a \      - --cluster.listen-address=' "$tree$COMPOSE_FILE"
 }
 
