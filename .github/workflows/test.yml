@@ -43,6 +43,8 @@ jobs:
             target/workspace/debug/deps
           key: cargo-${{ runner.arch }}-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock', 'tests/Cargo.*') }}
       - run: scripts/test.sh
+        env:
+          HUSHWIRE_TEST_REQUIRE_TUNNEL: 1
 
   # cargo-deny checks the crates for known vulnerabilities, and their licences and sources.
   dependencies:

@@ -25,6 +25,12 @@ until "${as_nobody[@]}" test -x "$(dirname "$closed")"; do closed=$(dirname "$cl
 mount -t tmpfs -o mode=755 open "$closed"
 mkdir -p "$clone"
 mount --bind "$2" "$clone"
+# Most systems give the device to all users, but some only to root. The host's own keeps its mode.
+if [[ -c /dev/net/tun ]]; then
+  mount -t tmpfs -o mode=755 devices /dev/net
+  mknod --mode 666 /dev/net/tun c 10 200
+fi
 cd "$clone"
 umask 002
-exec "${as_nobody[@]}" "$clone/target/debug/test" "${@:3}"
+required=(${HUSHWIRE_TEST_REQUIRE_TUNNEL+HUSHWIRE_TEST_REQUIRE_TUNNEL=1})
+exec "${as_nobody[@]}" env "${required[@]}" "$clone/target/debug/test" "${@:3}"
