@@ -209,6 +209,9 @@ pub mod net;
 pub mod overlay;
 pub mod packets;
 pub mod process;
+#[cfg(test)]
+#[path = "../tests/support/randomness.rs"]
+mod randomness;
 pub mod sys;
 pub mod text;
 pub mod tunnel;

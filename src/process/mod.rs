@@ -91,3 +91,26 @@ fn new_device(gossip: Option<Gossip>) -> Result<Device, Error> {
 fn join<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(" ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::randomness::random_bits;
+    use crate::tunnel::{KEY_LEN, PrivateKey};
+
+    #[test]
+    fn receiver_index_of_a_new_device_has_24_random_bits() {
+        let [own, peer] = [1, 2].map(|byte| PrivateKey::from_random([byte; KEY_LEN]));
+        let (now, peer) = (clock::Clock::now(), peer.public_key());
+        let index = || {
+            let mut device = new_device(None).unwrap();
+            device.set_private_key(now, Some(own.clone()));
+            device.set_underlay(now, Some(51820));
+            device.set_peer(now, peer, None);
+            device.set_endpoints(now, &peer, vec!["192.0.2.2:51820".parse().unwrap()]);
+            let (_, initiation) = device.poll_transmit().unwrap();
+            initiation.contents[4..8].to_vec()
+        };
+        assert_eq!(random_bits(index), 24);
+    }
+}

@@ -111,6 +111,7 @@ struct Source {
 #[expect(clippy::disallowed_methods, reason = "a test is its own loop and owns the clock")]
 mod tests {
     use super::*;
+    use crate::randomness::random_bits;
 
     fn address(i: u32) -> IpAddr {
         std::net::Ipv4Addr::from(0xc000_0200 + i).into()
@@ -156,5 +157,30 @@ mod tests {
         let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
         let passed = (0..1000).filter(|_| limiter.check_proven(start, address(1)).is_ok()).count();
         assert_eq!(passed, 50);
+    }
+
+    #[test]
+    fn steady_flood_passes_at_the_rate_of_its_limit() {
+        // Returns how many of 10,000 messages pass in the second second of a flood.
+        let rate = |passes: fn(&mut HandshakeLimiter, Instant, u32) -> bool| {
+            let (mut limiter, start) = (HandshakeLimiter::new(), Instant::now());
+            let at = |i| start + Duration::from_micros(100) * i;
+            let passed = (0..20_000).filter(|&i| passes(&mut limiter, at(i), i));
+            passed.filter(|&i| i >= 10_000).count()
+        };
+        assert_eq!(rate(|it, now, _| it.check(now, address(1)) == Verdict::Pass), 20);
+        assert_eq!(rate(|it, now, _| it.check_proven(now, address(1)).is_ok()), 50);
+        assert_eq!(rate(|it, now, i| it.check(now, address(i)) == Verdict::Pass), 500);
+    }
+
+    #[test]
+    fn slot_of_a_source_is_unpredictable() {
+        let slot = || {
+            let mut limiter = HandshakeLimiter::new();
+            limiter.check(Instant::now(), address(1));
+            let is_used = |(unproven, _): &(TokenBucket, _)| unproven.0.is_some();
+            limiter.sources.iter().position(is_used).unwrap().to_le_bytes()
+        };
+        assert_eq!(1 << random_bits(slot), SLOTS);
     }
 }

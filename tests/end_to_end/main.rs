@@ -10,6 +10,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 
+mod keys;
 mod namespaces;
 mod network;
 #[expect(dead_code, reason = "other suites use the rest")]

@@ -67,6 +67,18 @@ fn only_the_worker_and_the_commands_can_load_a_key() {
     }
 }
 
+/// `fastrand` is predictable, though no test of its output would show that.
+#[test]
+fn no_secret_comes_from_the_fast_generator() {
+    let creating_secrets = "cli::commands::keys cli::commands::init cli::commands::init_site \
+        process process::resolver::dns process::worker::handover tunnel::keys tunnel::sealed_box";
+    let modules = modules();
+    for path in creating_secrets.split(' ') {
+        let module = modules.iter().find(|it| it.path == path).expect(path);
+        assert!(!module.tokens.contains(&"fastrand".to_owned()), "in {path}");
+    }
+}
+
 #[test]
 fn access_to_the_key_loader_is_found() {
     for (path, code) in [

@@ -16,6 +16,7 @@
 //! - [`capture`]: captures packets; [`checksums`] checks them, [`message`] names WireGuard messages
 //! - [`frames`]: sends any Ethernet frame, and records the packets that a machine accepts
 //! - [`guides`]: the code blocks of the guides, by name
+//! - [`randomness`]: counts the random bits of a secret
 //!
 //! Nothing here has a global name. When the test process ends or is killed, the pipe to each holder
 //! closes, and the kernel removes namespaces, interfaces and sockets. A missing program is an error
@@ -38,6 +39,7 @@ pub(crate) mod message;
 pub(crate) mod older;
 pub(crate) mod pings;
 pub(crate) mod process;
+pub(crate) mod randomness;
 pub(crate) mod stopwatch;
 pub(crate) mod tunnel;
 pub(crate) mod wireguard;

@@ -165,6 +165,7 @@ fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::randomness::random_bits;
 
     /// The response to a query: a CNAME, then an A record if the server knows the name.
     fn response(question: &[u8], knows_it: bool) -> Vec<u8> {
@@ -215,6 +216,23 @@ mod tests {
             client.write_all(&[&[0, response.len() as u8], &response[..]].concat()).unwrap();
         });
         assert_eq!(query(server, "a.example", 1).unwrap(), [IpAddr::from([192, 0, 2, 2])]);
+    }
+
+    /// An attacker who guesses the id can forge the response.
+    #[test]
+    fn id_of_a_query_is_random() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let server = socket.local_addr().unwrap();
+        let id = || {
+            let client = std::thread::spawn(move || query(server, "a.example", 1));
+            let mut buffer = [0; 512];
+            let (length, from) = socket.recv_from(&mut buffer).unwrap();
+            socket.send_to(&response(&buffer[..length], true), from).unwrap();
+            // On a busy machine, the client may have timed out.
+            let _ = client.join().unwrap();
+            [buffer[0], buffer[1]]
+        };
+        assert_eq!(random_bits(id), 16);
     }
 
     #[test]
