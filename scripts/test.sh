@@ -104,8 +104,9 @@ declare -rA ROOT_ONLY=(
   [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'
   [full_resend_buffer_arrives_over_a_slow_connection]='a receive buffer beyond net.core.rmem_max'
 )
-# The small suites that open /dev/net/tun.
+# The small suites and the unit tests that open /dev/net/tun.
 readonly TUN_SUITES=(compromised_worker overlay promises sys)
+readonly TUN_TESTS=firewall::tests::rules
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
@@ -670,14 +671,15 @@ part_cargo_test() {
 
 # Runs what plain `cargo test` omits, and no other part has: its ignored tests, and the small suites with `test = false`.
 part_other_suites() {
-  local plain others status=0 skipped=(machines netns containers)
+  local plain others status=0 skipped=(machines netns containers) filters=()
   if ! has_tun; then
-    not_run 'access to /dev/net/tun' "${TUN_SUITES[*]}"
+    not_run 'access to /dev/net/tun' "${TUN_SUITES[*]} $TUN_TESTS"
     skipped+=("${TUN_SUITES[@]}")
+    filters=(--skip "$TUN_TESTS")
   fi
   plain=$(suites true "${skipped[@]}") && others=$(suites false "${skipped[@]}") || return 1
   # shellcheck disable=SC2086
-  run_tests --lib --bins $plain -- --ignored --test-threads=4 --show-output || status=1
+  run_tests --lib --bins $plain -- --ignored "${filters[@]}" --test-threads=4 --show-output || status=1
   # shellcheck disable=SC2086
   run_tests $others -- --include-ignored --skip timed:: --test-threads=4 --show-output && return "$status"
 }

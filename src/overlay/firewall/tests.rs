@@ -1,3 +1,6 @@
+mod host;
+mod rules;
+
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::process::Command;
