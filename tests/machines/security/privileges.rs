@@ -3,22 +3,25 @@
 use std::fs;
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 
 use hushwire::sys::sandbox::{self, Files, Landlock};
 use landlock::{AccessFs, CompatLevel, Compatible, Ruleset, RulesetAttr};
 use nix::sys::signal::Signal;
+use rustix::thread::CapabilitySet;
 
 use crate::network::hosts;
 use crate::security::memory::places;
 use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
-use crate::support::process::{Process, fake_program};
+use crate::support::process::{Process, fake_program, finish};
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file, start_traced};
 use crate::support::{Scratch, older, seconds, wait_for};
 use crate::wireguard::device::Device;
 
 // Capabilities of linux/capability.h.
+const SETPCAP: u64 = 1 << 8;
 const NET_BIND_SERVICE: u64 = 1 << 10;
 const NET_ADMIN: u64 = 1 << 12;
 const SYS_PTRACE: u64 = 1 << 19;
@@ -27,6 +30,12 @@ const SYS_ADMIN: u64 = 1 << 21;
 /// Asserts that each thread of a process has exactly these capabilities and cannot get others.
 #[track_caller]
 fn assert_rights(what: &str, process: u32, capabilities: u64) {
+    assert_rights_within(what, process, capabilities, 0);
+}
+
+/// Like [`assert_rights`], for a process that lacks `SETPCAP`, and cannot empty its bounding set.
+#[track_caller]
+fn assert_rights_within(what: &str, process: u32, capabilities: u64, bounding: u64) {
     let threads = fs::read_dir(format!("/proc/{process}/task")).expect("it runs");
     let statuses = threads.filter_map(|thread| {
         // A thread may have ended.
@@ -40,13 +49,170 @@ fn assert_rights(what: &str, process: u32, capabilities: u64) {
         let set = |name| u64::from_str_radix(field(name), 16).expect("a set of capabilities");
         let sets = ["CapInh:", "CapPrm:", "CapEff:", "CapBnd:", "CapAmb:"].map(set);
         let thread = field("Name:");
-        assert_eq!(sets, [0, capabilities, capabilities, 0, 0], "{what}, thread {thread}");
+        assert_eq!(sets, [0, capabilities, capabilities, bounding, 0], "{what}, thread {thread}");
         assert_eq!(field("NoNewPrivs:"), "1", "{what}, thread {thread}");
     }
     let limits = fs::read_to_string(format!("/proc/{process}/limits")).expect("it runs");
     let cores = limits.lines().find(|line| line.starts_with("Max core file size"));
     let zeros = cores.expect("such a line").split_whitespace().filter(|word| *word == "0");
     assert_eq!(zeros.count(), 2, "{what} can write a core dump: {limits}");
+}
+
+/// Returns true if another process of root may inspect this one, without `SYS_PTRACE`.
+fn is_dumpable(process: u32) -> bool {
+    let mut command = Command::new("setpriv");
+    command.args(["--bounding-set=-sys_ptrace", "readlink", &format!("/proc/{process}/cwd")]);
+    finish(&mut command).status.success()
+}
+
+/// Returns the number of seccomp filters that a process has beyond those of the test.
+fn added_filters(process: u32) -> usize {
+    let [theirs, ours] = [process, std::process::id()].map(|process| {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        let count = status.lines().find_map(|line| line.strip_prefix("Seccomp_filters:\t"));
+        count.expect("Linux 5.9 or later").parse::<usize>().expect("a number")
+    });
+    theirs - ours
+}
+
+/// Returns the child of hushwire that runs this subcommand, once it has a seccomp filter.
+fn sandboxed_child(tunnel: &Tunnel<'_>, subcommand: &str) -> u32 {
+    let runs_it = |process: &u32| {
+        let arguments = fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap_or_default();
+        arguments.split('\0').nth(1) == Some(subcommand) && added_filters(*process) > 0
+    };
+    let what = format!("`hushwire {subcommand}` with a seccomp filter");
+    wait_for(&what, seconds(10), || tunnel.processes().into_iter().find(runs_it)).0
+}
+
+/// Returns the bits of capabilities, which are named as for `setpriv`.
+fn bits(names: &str) -> u64 {
+    let bit = |name: &str| CapabilitySet::from_name(&name.to_uppercase()).expect(name).bits();
+    names.split(' ').map(bit).sum()
+}
+
+/// Returns the words before a command that give it only these capabilities. A unit passes them on
+/// in the ambient set too.
+fn only(names: &str, is_unit: bool) -> Vec<String> {
+    let list = format!("-all,+{}", names.replace(' ', ",+"));
+    let sets =
+        if is_unit { &["bounding-set", "inh-caps", "ambient-caps"][..] } else { &["bounding-set"] };
+    let options = sets.iter().map(|set| format!("--{set}={list}"));
+    ["setpriv".to_owned()].into_iter().chain(options).collect()
+}
+
+/// None of the shipped units and containers has `SETPCAP`, so there the children of root are born
+/// with all capabilities of the parent.
+#[test]
+fn each_process_drops_the_capabilities_of_the_shipped_units_and_containers() {
+    let plain = ["--bounding-set=-all", "--pdeathsig=KILL", "sleep", "1000"];
+    let plain = Process::start("sleep", Command::new("setpriv").args(plain));
+    wait_for("a dumpable process", seconds(10), || is_dumpable(plain.id()).then_some(()));
+
+    let (container, plugin) = ("[interface]\nnetns = \"docker:am\"", "[docker]\nplugin = true");
+    let network = "net_admin net_bind_service";
+    let (for_plugin, for_container) =
+        (format!("{network} sys_admin"), format!("{network} sys_admin sys_ptrace"));
+    for (what, given, is_unit, head, kept) in [
+        ("hushwire.service", network, true, "", network),
+        ("docker-plugin.conf", &for_plugin, true, plugin, &for_plugin),
+        ("container.conf", &for_container, true, container, &for_container),
+        ("container.conf with the plugin", &for_container, true, plugin, &for_plugin),
+        ("container.conf without netns", &for_container, true, "", network),
+        ("the sidecar", "net_admin", false, "", "net_admin"),
+        ("the container of run", "net_admin setuid setgid kill", false, "", "net_admin"),
+        (
+            "root",
+            &format!("{for_container} setpcap dac_override"),
+            false,
+            container,
+            &for_container,
+        ),
+    ] {
+        let (machine, identities) = (Machine::new("machine1"), hosts::identities());
+        let (_directory, path) = fake_program("getent", "exec sleep 1000");
+        let before = only(given, is_unit);
+        let before: Vec<_> =
+            ["env", &path].into_iter().chain(before.iter().map(String::as_str)).collect();
+        let file = shared_file(head, &identities);
+        let mut tunnel = Tunnel::start_through(&machine, &identities[0], &file, &before);
+
+        let mut children = vec!["worker", "resolve-endpoint"];
+        children.extend((head == container).then_some("follow-container"));
+        let children = children.into_iter().map(|name| (name, sandboxed_child(&tunnel, name), 0));
+        let mut processes: Vec<_> = children.collect();
+        // The parent starts a resolver only after it has dropped what its configuration spares.
+        processes.push(("parent", tunnel.process().id(), bits(kept)));
+
+        let bounding = if bits(given) & SETPCAP == 0 { bits(given) } else { 0 };
+        for (name, process, capabilities) in processes {
+            let what = format!("{name} with {what}");
+            assert_rights_within(&what, process, capabilities, bounding);
+            assert!(!is_dumpable(process), "{what} is dumpable");
+        }
+    }
+}
+
+#[test]
+fn only_the_worker_has_the_key_in_its_memory() {
+    let (machine, identities) = (Machine::new("machine1"), hosts::identities());
+    let (_directory, path) = fake_program("getent", "exec sleep 1000");
+    let file = shared_file("[interface]\nnetns = \"docker:am\"", &identities);
+    let tunnel = Tunnel::start_through(&machine, &identities[0], &file, &["env", &path]);
+    let key = &identities[0].private_key;
+    let has_key = |name| {
+        let process = sandboxed_child(&tunnel, name);
+        [key.as_bytes(), key.to_base64().as_bytes()]
+            .iter()
+            .any(|it| !places(process, it).is_empty())
+    };
+    assert_eq!(
+        ["resolve-endpoint", "follow-container", "worker"].map(has_key),
+        [false, false, true]
+    );
+}
+
+/// The kernel does not show a process's Landlock rules, so this reads them from its system calls.
+#[test]
+fn landlock_leaves_each_process_only_its_devices_and_its_own_socket() {
+    const STRACE: [&str; 8] =
+        ["strace", "-D", "-f", "-y", "-o", "/run/trace", "-e", "trace=/^landlock"];
+    const DEVICES: [&str; 3] = ["/dev/null", "/dev/urandom", "/dev/random"];
+    let landlock = std::thread::spawn(|| sandbox::confine(&Files::default()).expect("it may"));
+    if landlock.join().expect("no panic") == Landlock::NotInForce {
+        return println!("NOT RUN, because it needs Landlock: the check of each process's rules");
+    }
+    let assert_allowed = |machine: &Machine, what: &str, process: u32, expected: &[&str]| {
+        let (calls, _) = wait_for(&format!("Landlock in {what}"), seconds(10), || {
+            let trace = String::from_utf8(machine.attempt("cat", &["/run/trace"]).stdout).ok()?;
+            let calls = trace.lines().filter(|line| line.starts_with(&format!("{process} ")));
+            Some(calls.collect::<String>()).filter(|it| it.contains("landlock_restrict_self"))
+        });
+        let paths = calls.split("parent_fd=").skip(1).filter_map(|it| it.split(['<', '>']).nth(1));
+        assert_eq!(paths.collect::<Vec<_>>(), expected, "{what}: {calls}");
+    };
+
+    let (machine, identities) =
+        (Machine::new("machine1"), Identity::all(1, Family::V4, &[Family::V4]));
+    let file = shared_file("[interface]\nnetns = \"docker:am\"", &identities);
+    let tunnel = Tunnel::start_through(&machine, &identities[0], &file, &STRACE);
+    assert_allowed(&machine, "the worker", sandboxed_child(&tunnel, "worker"), &DEVICES);
+    // The watcher may read everything, and write only there.
+    assert_allowed(
+        &machine,
+        "the watcher",
+        sandboxed_child(&tunnel, "follow-container"),
+        &DEVICES[..1],
+    );
+
+    let with_socket = [&["/run/wireguard"], &DEVICES[..]].concat();
+    for (command, expected) in
+        [(["--foreground", "wg0"], &with_socket[..]), (["decode-in-sandbox", "state"], &DEVICES)]
+    {
+        let machine = Machine::new("machine");
+        let process = machine.start("strace", &[&STRACE[1..], &[HUSHWIRE], &command].concat());
+        assert_allowed(&machine, command[0], process.id(), expected);
+    }
 }
 
 #[test]
@@ -122,6 +288,7 @@ fn bare_device_keeps_capabilities_for_wg() {
     let lab = Lab::new(1);
     let device = Device::start(lab.machine(1));
     assert_rights("bare device", device.id(), NET_ADMIN | NET_BIND_SERVICE | SYS_ADMIN);
+    assert!(!is_dumpable(device.id()));
 }
 
 /// The resolver runs `getent`, whose input comes from the network. This one reports what it can
@@ -134,6 +301,7 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
         "for file in /etc/passwd \"$KEYS/private.key\" \"$KEYS/cluster.psk\" /run/elsewhere/copy.key; do
            if [ \"$(cat \"$file\")\" ]; then read=\"$read ${file##*/}\"; fi
          done
+         if (echo >\"$KEYS/written\"); then read=\"$read written\"; fi
          if wg show hush0 private-key | grep -q =; then read=\"$read socket\"; fi
          if socat -u /dev/null UNIX-CONNECT:/run/docker.sock; then read=\"$read docker\"; fi
          echo \"read$read.\" | socat -u - UNIX-CONNECT:/run/systemd/resolve/io.systemd.Resolve",
@@ -166,7 +334,7 @@ fn resolver_gets_no_key_from_a_file_the_control_socket_or_docker() {
     });
     let has_landlock = std::thread::spawn(|| sandbox::confine(&Files::default()).expect("it may"));
     let expected = match has_landlock.join().expect("no panic") {
-        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key docker.",
+        Landlock::NotInForce => "read passwd private.key cluster.psk copy.key written docker.",
         _ if !can_restrict_sockets() => "read passwd docker.",
         _ => "read passwd.",
     };
@@ -195,13 +363,17 @@ fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
     let has_nobody = machine.attempt("setpriv", &["--reuid=65534", "true"]).status.success();
     let unprivileged = if has_nobody { "65534" } else { "0" };
     let (wait, doctor) = ("wait --cluster --timeout 60", "doctor");
-    for (before, command, format, user) in [
-        ("env", wait, "state", unprivileged),
-        ("env", doctor, "state", unprivileged),
-        ("env", doctor, "status", unprivileged),
+    let (of_sidecar, of_run) = ("net_admin", "net_admin setuid setgid kill");
+    let [in_sidecar, in_run] = [of_sidecar, of_run].map(|names| only(names, false).join(" "));
+    for (before, command, format, user, bounding) in [
+        ("env", wait, "state", unprivileged, 0),
+        ("env", doctor, "state", unprivileged, 0),
+        ("env", doctor, "status", unprivileged, 0),
         // As in a pod, where it cannot change its user.
-        ("setpriv --bounding-set=-all,+setpcap", wait, "state", "0"),
-        ("unshare --user --map-root-user", wait, "state", "0"),
+        ("setpriv --bounding-set=-all,+setpcap", wait, "state", "0", 0),
+        ("unshare --user --map-root-user", wait, "state", "0", 0),
+        (&in_sidecar, wait, "state", "0", bits(of_sidecar)),
+        (&in_run, wait, "state", unprivileged, bits(of_run)),
     ] {
         let what = format!("the decoder of the {format} for `{before} hushwire {command}`");
         let gossip = machine.listen("10.99.0.1:9094").expect("a free port");
@@ -218,7 +390,9 @@ fn commands_decode_responses_in_a_child_without_privileges_or_keys() {
             frozen_decoder(&parent, format)
         });
 
-        assert_rights(&what, decoder, 0);
+        assert_rights_within(&what, decoder, 0, bounding);
+        // The owner of a user namespace may inspect all its processes.
+        assert!(before.starts_with("unshare") || !is_dumpable(decoder), "{what} is dumpable");
         let read = |file| fs::read_to_string(format!("/proc/{decoder}/{file}")).expect("it runs");
         let status = read("status");
         for ids in ["Uid", "Gid"] {
@@ -320,4 +494,24 @@ fn parent_opens_no_key_file_at_a_start_or_a_reload() {
         trace.matches("/hushwire.toml").count() >= 2 && !trace.contains("private.key"),
         "{trace}"
     );
+}
+
+/// A parent that cannot start tells Docker why, and so reads untrusted input after all.
+#[test]
+fn parent_drops_all_capabilities_before_it_responds_to_docker() {
+    const SOCKET: &str = "/run/docker/plugins/hushwire.sock";
+    let machine = Machine::new("machine1");
+    let strace = ["-D", "-o", "/run/trace", "-e", "trace=/^(capset|accept)"];
+    let manager = ["systemd-socket-activate", "--listen", SOCKET, "--fdname=docker"];
+    let command = [HUSHWIRE, "docker-plugin", "--config", "/run/missing.toml"];
+    let state = ["--setenv=STATE_DIRECTORY"];
+    let parent = machine.start("strace", &[&strace[..], &manager, &state, &command].concat());
+    wait_for("the socket", seconds(20), || parent.log().contains("Listening on").then_some(()));
+    machine.run("socat", &["-u", "/dev/null", &format!("UNIX-CONNECT:{SOCKET}")]);
+
+    let (trace, _) = wait_for("the parent to exit", seconds(30), || {
+        Some(machine.run("cat", &["/run/trace"])).filter(|trace| trace.contains("+++ exited"))
+    });
+    let before_the_request = trace.split("accept").next().expect("one part at least");
+    assert!(before_the_request.contains("permitted=0,"), "{trace}");
 }
