@@ -2,6 +2,7 @@
 //! clock.
 
 mod allocations;
+mod buffers;
 #[path = "../support/counting.rs"]
 mod counting;
 mod endpoints;
