@@ -7,6 +7,7 @@ mod buffers;
 mod counting;
 mod endpoints;
 mod ingress_probe;
+mod limits;
 mod queries;
 mod scale;
 mod sessions;

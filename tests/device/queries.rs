@@ -226,6 +226,17 @@ fn flood_of_requests_is_rate_limited() {
     }
 }
 
+#[test]
+fn requests_about_other_hosts_count_against_the_same_limit() {
+    let mut net = Net::new();
+    for number in 0..16 {
+        net.send(0, &echo(1, 3, 8, number, 7, b"request"));
+    }
+    net.request(0, 2, Some(1));
+    net.request(0, 2, None);
+    assert_eq!((net.requests(1), net.requests(2)), (Vec::new(), Vec::new()));
+}
+
 /// Anything that a peer sends in the form of requests and responses costs this machine no more
 /// bytes than the peer.
 #[test]
