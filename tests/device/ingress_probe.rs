@@ -42,6 +42,13 @@ fn respond(wire: &mut Wire, syn: &Segment, flags: u8) {
     wire.a.send(wire.now, &response.to_packet().unwrap());
 }
 
+/// Sends ICMP's "host prohibited" from the TUN, quoting a SYN.
+fn reject(wire: &mut Wire, syn: &Segment) {
+    let mut rejection = udp("10.99.0.1", "10.99.0.2", &syn.to_packet().unwrap());
+    (rejection[9], rejection[20], rejection[21]) = (1, 3, 10);
+    wire.a.send(wire.now, &rejection);
+}
+
 fn result(wire: &Wire) -> (GossipPort, Option<Trouble>) {
     let peer = wire.a.peer(wire.now, &wire.b);
     (wire.a.device.snapshot(wire.now).gossip_port, peer.health.trouble)
@@ -108,15 +115,26 @@ fn three_lost_probes_indicate_a_firewall_until_one_gets_a_response() {
     assert_eq!(result(&wire), (GossipPort::Unknown, None));
     let last = probes(&mut wire, SECOND, true)[0];
     assert_eq!(result(&wire), (GossipPort::Dropped, Some(Trouble::FirewallIn)));
-    // "Host prohibited", quoting the SYN.
-    let quoted = last.to_packet().unwrap();
-    let mut rejection = udp("10.99.0.1", "10.99.0.2", &quoted);
-    (rejection[9], rejection[20], rejection[21]) = (1, 3, 10);
-    wire.a.send(wire.now, &rejection);
+    reject(&mut wire, &last);
     assert_eq!(wire.a.sent, [], "the rejection stays on this machine");
     assert_eq!(result(&wire), (GossipPort::Dropped, Some(Trouble::FirewallIn)));
     respond(&mut wire, &last, RST | ACK);
     assert_eq!(result(&wire), (GossipPort::Closed, None));
+}
+
+#[test]
+fn response_to_another_connection_reaches_the_peer() {
+    let mut wire = probing();
+    let probe = probes(&mut wire, SECOND / 2, true)[0];
+    let other_port = SocketAddr::new(probe.from.ip(), probe.from.port() ^ 1);
+    let other_sequence = !probe.sequence;
+    for syn in
+        [Segment { from: other_port, ..probe }, Segment { sequence: other_sequence, ..probe }]
+    {
+        respond(&mut wire, &syn, SYN | ACK);
+        reject(&mut wire, &syn);
+        assert_eq!(wire.a.sent.drain(..).count(), 2, "{syn:?}");
+    }
 }
 
 #[test]

@@ -480,6 +480,18 @@ fn device_is_silent_until_its_underlay_opens() {
 }
 
 #[test]
+fn new_sockets_restart_the_schedule_of_handshake_retries() {
+    let mut wire = Wire::unconnected();
+    wire.a.add_peer(wire.now, &wire.b, true);
+    wire.a.send(wire.now, &numbered(1));
+    wire.pass_with(seconds(20), |_, _| Delivery::Lose);
+    wire.log.clear();
+    wire.a.device.set_underlay(wire.now, Some(9999));
+    wire.pass_with(millis(1100), |_, _| Delivery::Lose);
+    assert_eq!(wire.log, ["A -> B initiation 148 B Lose"; 2], "at once, and after 1 s, not 5 s");
+}
+
+#[test]
 fn addresses_of_a_peer_are_tried_a_quarter_of_a_second_apart() {
     let mut wire = Wire::unconnected();
     wire.b.add_peer(wire.now, &wire.a, false);
