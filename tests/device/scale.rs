@@ -1,4 +1,4 @@
-//! A device with 1,000 peers.
+//! A device with up to 1,000 peers.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -7,8 +7,6 @@ use hushwire::net::ip::{Ecn, Headers};
 use hushwire::net::offload::VnetHeader;
 use hushwire::tunnel::{Device, Endpoint, PrivateKey, SessionState};
 use ipnet::IpNet;
-
-const PEERS: u32 = 1000;
 
 /// The hub listens at 192.0.2.1, spoke number `n` at 198.18.0.0 + n.
 struct Star {
@@ -62,10 +60,10 @@ fn packet(from: u32, to: u32) -> Vec<u8> {
 
 impl Star {
     #[expect(clippy::disallowed_methods, reason = "a test is its own loop and owns the clock")]
-    fn new() -> Self {
+    fn new(peers: u32) -> Self {
         let now = Instant::now();
-        let spokes = (1..=PEERS).map(|n| device(n, now, [0].into_iter())).collect();
-        Self { now, hub: device(0, now, 1..=PEERS), spokes }
+        let spokes = (1..=peers).map(|n| device(n, now, [0].into_iter())).collect();
+        Self { now, hub: device(0, now, 1..=peers), spokes }
     }
 
     /// Delivers datagrams until none is left. Returns how many packets arrived at the hub.
@@ -131,19 +129,29 @@ impl Star {
 }
 
 #[test]
+fn fifty_peers_connect_and_idle_hub_sleeps() {
+    connect_and_sleep(50);
+}
+
+/// So many simultaneous handshakes exceed the limit without cookies. The other peers repeat theirs
+/// with a cookie.
+#[test]
+#[ignore = "needs seconds of CPU time: scripts/test.sh runs it"]
 fn thousand_peers_connect_and_idle_hub_sleeps() {
-    let mut star = Star::new();
-    // So many simultaneous handshakes exceed the limit without cookies. The other peers repeat
-    // theirs with a cookie.
+    connect_and_sleep(1000);
+}
+
+fn connect_and_sleep(peers: u32) {
+    let mut star = Star::new(peers);
     star.pass(Duration::from_secs(2));
-    assert_eq!(star.established(), PEERS as usize);
-    for n in 1..=PEERS {
+    assert_eq!(star.established(), peers as usize);
+    for n in 1..=peers {
         let packet = packet(n, 0);
         let headers = Headers::of(&packet).unwrap();
         let spoke = &mut star.spokes[n as usize - 1];
         spoke.handle_tun(star.now, &VnetHeader::default(), &headers, &packet);
     }
-    assert_eq!(star.settle(), PEERS as usize);
+    assert_eq!(star.settle(), peers as usize);
     // The hub answers each packet with a keepalive after 10 s.
     star.pass(Duration::from_secs(30));
     let wakeups = star.pass(Duration::from_secs(100));

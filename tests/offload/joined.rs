@@ -167,10 +167,20 @@ fn datagrams_are_joined_if_the_kernel_accepts_them() {
 
 #[test]
 fn joined_packets_are_cut_into_the_same_packets() {
+    join_and_cut(300);
+}
+
+#[test]
+#[ignore = "needs seconds of CPU time: scripts/test.sh runs it"]
+fn joined_packets_are_cut_into_the_same_packets_in_many_rounds() {
+    join_and_cut(6000);
+}
+
+fn join_and_cut(rounds: usize) {
     let mut random = Rng::with_seed(3);
     let mut joiner = joiner(Offload::TcpAndUdp);
     let mut joined = 0;
-    for round in 0..6000 {
+    for round in 0..rounds {
         let stream = stream(&mut random);
         let mut received = Vec::new();
         for (header, count, write) in join(&mut joiner, &stream) {
@@ -187,7 +197,7 @@ fn joined_packets_are_cut_into_the_same_packets() {
             assert!(is_alike(received, sent), "round {round}: {received:02x?}, {sent:02x?}");
         }
     }
-    assert!(joined > 20_000, "only {joined} packets were joined");
+    assert!(joined > rounds * 10 / 3, "only {joined} packets were joined");
 }
 
 /// Returns true if packets differ only in the identification of IPv4, which joined packets lose.

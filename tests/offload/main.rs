@@ -44,8 +44,18 @@ fn joiner(offload: Offload) -> Joiner {
 
 #[test]
 fn large_packet_is_cut_as_by_the_reference() {
+    compare_with_the_reference(200);
+}
+
+#[test]
+#[ignore = "needs seconds of CPU time: scripts/test.sh runs it"]
+fn large_packet_is_cut_as_by_the_reference_in_many_rounds() {
+    compare_with_the_reference(4000);
+}
+
+fn compare_with_the_reference(rounds: usize) {
     let mut random = Rng::with_seed(1);
-    for round in 0..4000 {
+    for round in 0..rounds {
         let inner = Inner::any(&mut random);
         let sizes = [random.u16(1..=64), random.u16(500..=1400), random.u16(1..)];
         let smallest = (inner.payload.len() / 200) as u16;
@@ -87,10 +97,20 @@ fn checksum_of_zero_is_written_as_all_ones() {
 
 #[test]
 fn invalid_packets_never_panic() {
+    cut_and_join_invalid_packets(3000);
+}
+
+#[test]
+#[ignore = "needs seconds of CPU time: scripts/test.sh runs it"]
+fn invalid_packets_never_panic_in_many_rounds() {
+    cut_and_join_invalid_packets(60_000);
+}
+
+fn cut_and_join_invalid_packets(rounds: usize) {
     let mut random = Rng::with_seed(5);
     let mut joiner = joiner(Offload::TcpAndUdp);
     let mut usable = 0;
-    for _ in 0..60_000 {
+    for _ in 0..rounds {
         let mut inner = Inner::any(&mut random);
         inner.payload.truncate(random.usize(..300));
         let (header, mut packet) = inner.large(random.u16(..100));
@@ -109,5 +129,5 @@ fn invalid_packets_never_panic() {
         }
         join(&mut joiner, &[packet]);
     }
-    assert!(usable > 5000, "only {usable} packets were cut");
+    assert!(usable > rounds / 12, "only {usable} packets were cut");
 }
