@@ -75,6 +75,15 @@ mod tests {
         assert!(!sealed.windows(6).any(|bytes| bytes == b"gossip"));
         assert_eq!(open(&own, &sealed).as_deref(), Some(&b"gossip"[..]));
         assert_eq!(open(&other, &sealed), None);
+        // Both public keys are no secret, so they must not be enough for the box's key.
+        let opens = |private: &PrivateKey| {
+            let (sender, mut text) = (ephemeral.public_key(), sealed[KEY_LEN..].to_vec());
+            let opened = with_key(private, &sender, [&sender, &own.public_key()], |key, nonce| {
+                key.open_in_place(nonce, Aad::empty(), &mut text).ok().map(drop)
+            });
+            opened.is_some()
+        };
+        assert_eq!((opens(&own), opens(&other)), (true, false));
         for index in [0, KEY_LEN, sealed.len() - 1] {
             let mut damaged = sealed.clone();
             damaged[index] ^= 1;

@@ -243,6 +243,14 @@ fn name_of_one_transport_is_resolved_again_while_the_other_works() {
             tunnels[0].process().log().contains("192.0.2.77").then_some(())
         });
         wait_for_transport(&tunnels[0], "machine2", by_tcp, by_tcp);
+        // The name is also resolved while no transport works, as at the start. Each new address
+        // needs a lookup of its own, so these use up such lookups.
+        for address in ["192.0.2.78", "192.0.2.79"] {
+            hosts.set(&[address]);
+            wait_for(&format!("the lookup of {address}"), seconds(60), || {
+                tunnels[0].process().log().contains(address).then_some(())
+            });
+        }
         hosts.set(&["192.0.2.2"]);
         wait_for("both transports", seconds(60), || {
             let json = tunnels[0].hushwire("status", &["--json"]).stdout;
