@@ -259,4 +259,14 @@ mod tests {
         }
         assert!(receive::<usize>([RESULT].chain(io::repeat(b'x')), &mut |_| {}).is_err());
     }
+
+    #[test]
+    fn result_and_error_message_are_limited() {
+        let mut long = io::repeat(b'x').take(40 << 20);
+        assert!(receive::<usize>([RESULT].chain(&mut long), &mut |_| {}).is_err());
+        assert_eq!(long.limit(), 8 << 20, "32 MiB are read");
+
+        let rejection = Rejection { is_malformed: true, message: "x".repeat(9999) };
+        assert_eq!(io::Error::from(rejection).to_string().len(), 500);
+    }
 }

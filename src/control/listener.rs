@@ -58,3 +58,28 @@ pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
     }
     while tasks.join_next().await.is_some() {}
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use crate::control::metrics;
+
+    #[tokio::test]
+    async fn long_request_of_a_metrics_client_is_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (server, (calls, _open)) =
+            (listener.local_addr().unwrap(), tokio::sync::mpsc::channel(1));
+        tokio::spawn(metrics::serve_typed(listener, calls));
+        for (length, is_served) in [(7 << 10, true), (20 << 10, false)] {
+            let mut client = TcpStream::connect(server).await.unwrap();
+            let request = format!("GET / HTTP/1.1\r\nCookie: {}\r\n\r\n", "a".repeat(length));
+            // A server that has not read the entire request resets the connection.
+            let mut response = String::new();
+            let _ = client.write_all(request.as_bytes()).await;
+            let _ = client.read_to_string(&mut response).await;
+            assert_eq!(response.starts_with("HTTP/1.1 200"), is_served, "{length}: {response}");
+        }
+    }
+}

@@ -232,3 +232,18 @@ impl Link {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn message_beyond_64_kib_is_an_error() {
+        let (parent, worker) = Link::pair().unwrap();
+        let worker = Link::new(worker).unwrap();
+        for (length, is_accepted) in [(63 << 10, true), (64 << 10, false)] {
+            worker.send(&FromWorker::Ready("a".repeat(length)), &[]).unwrap();
+            assert_eq!(parent.receive::<FromWorker>().await.is_ok(), is_accepted, "{length} bytes");
+        }
+    }
+}

@@ -114,4 +114,19 @@ mod tests {
             assert!(read_response(start.as_bytes().chain(io::repeat(b'a'))).is_err(), "{start}");
         }
     }
+
+    #[test]
+    fn head_and_body_are_limited_whatever_length_the_server_claims() {
+        let read = |head: &str, length| {
+            let head = format!("HTTP/1.0 200 OK\r\n{head}\r\n");
+            read_response(head.as_bytes().chain(io::repeat(b'a').take(length))).is_ok()
+        };
+        for (length, is_accepted) in [(16 << 20, true), ((16 << 20) + 1, false)] {
+            assert_eq!(read("", length), is_accepted);
+            assert_eq!(read(&format!("Content-Length: {length}\r\n"), length), is_accepted);
+        }
+        let long = |length| format!("Server: {}\r\n", "a".repeat(length));
+        assert_eq!([60 << 10, 70 << 10].map(|length| read(&long(length), 0)), [true, false]);
+        assert_eq!([64, 65].map(|count| read(&long(1).repeat(count), 0)), [true, false]);
+    }
 }

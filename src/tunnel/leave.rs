@@ -421,6 +421,27 @@ mod tests {
     }
 
     #[test]
+    fn at_most_64_packets_wait_for_the_leave() {
+        let mut local = Local::new();
+        local.send(1, &state(&[(b'a', 1, 1)]));
+        local.send(2, &state(&[(b'c', 1, 1)]));
+        (0..100).for_each(|_| _ = local.segment(2, ACK, b"rest"));
+        assert_eq!(local.0.release().len(), 64);
+    }
+
+    #[test]
+    fn only_the_first_256_nodes_of_a_state_are_parsed() {
+        for (others, names) in [(255, 1), (256, 0)] {
+            let count = (others as u16 + 1).to_be_bytes();
+            let header = [&b"\x06\x82\xa5Nodes\xcd"[..], &count, b"\xacUserStateLen\x00"].concat();
+            let mut local = Local::new();
+            local
+                .send(1, &[header, node((b'b', 2, 1)).repeat(others), node((b'a', 1, 1))].concat());
+            assert_eq!(local.0.names.len(), names, "behind {others} others");
+        }
+    }
+
+    #[test]
     fn live_process_is_never_named() {
         let mut local = Local::new();
         local.send(1, &state(&[(b'a', 1, 1)]));

@@ -295,4 +295,14 @@ mod tests {
             assert!(packets.is_empty(), "{resets:?}");
         }
     }
+
+    #[test]
+    fn only_the_newest_64_attempts_are_remembered() {
+        let mut resets = Resets::default();
+        for port in 0..100 {
+            let from = ([10, 99, 0, 1], port).into();
+            resets.segment_sent(Instant::now(), Segment { from, ..syn() });
+        }
+        assert!(resets.attempts.iter().map(|it| it.syn.from.port()).eq(36..100));
+    }
 }

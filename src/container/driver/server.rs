@@ -186,4 +186,14 @@ mod tests {
             assert_eq!(runtime.block_on(ask(line, body)), expected, "{line}");
         }
     }
+
+    #[tokio::test]
+    async fn body_beyond_1_mib_is_refused() {
+        for (length, status) in [(1 << 20, "200"), ((1 << 20) + 1, "400")] {
+            let json = r#"{"EndpointID":"a"}"#;
+            let body = " ".repeat(length - json.len()) + json;
+            let answer = ask("POST /NetworkDriver.Join", &body).await;
+            assert!(answer.starts_with(status), "{length} bytes: {answer}");
+        }
+    }
 }

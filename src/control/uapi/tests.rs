@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, UNIX_EPOCH};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -300,6 +301,36 @@ fn overlong_line_fails_only_its_own_request() {
 }
 
 #[test]
+#[ignore = "needs seconds of CPU time: scripts/test.sh runs it"]
+fn request_beyond_64_mib_is_refused() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
+    let mut stream = server.connect();
+    let line = format!("fwmark={}\n", "0".repeat(8000));
+    stream.write_all(b"set=1\n").unwrap();
+    let lines = (0..10_000).take_while(|_| stream.write_all(line.as_bytes()).is_ok()).count();
+    // The socket's buffer holds some more.
+    assert!(lines * line.len() < 72 << 20, "{lines} lines");
+    assert_eq!(server.changes.lock().unwrap().len(), 0);
+}
+
+#[test]
+fn client_reads_no_more_than_64_mib_of_a_reply() {
+    let scratch = Scratch::new();
+    scratch.create(0o700);
+    let listener = UnixListener::bind(socket_path(&scratch.0, "test0")).unwrap();
+    let (sizes, written) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mib = vec![b'a'; 1 << 20];
+            let _ = sizes.send((0..80).take_while(|_| stream.write_all(&mib).is_ok()).count());
+        }
+    });
+    assert!(fetch_status_in(&scratch.0).is_err());
+    assert!(written.recv().unwrap() < 72);
+}
+
+#[test]
 fn idle_clients_and_unfinished_requests_delay_no_other_client() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
@@ -310,6 +341,24 @@ fn idle_clients_and_unfinished_requests_delay_no_other_client() {
     assert_eq!(ask(&mut server.connect(), "set=1\nfwmark=7\n\n"), "errno=0\n\n");
     assert_eq!(fetch_status_in(&scratch.0).unwrap(), status());
     assert_eq!(*server.changes.lock().unwrap(), [[Change::Fwmark(7)]]);
+}
+
+#[test]
+#[ignore = "needs 30 s: scripts/test.sh runs it"]
+fn client_that_never_ends_its_request_or_never_reads_is_disconnected() {
+    let scratch = Scratch::new();
+    let server = Server::start(&scratch.0, "test0", snapshot(vec![]));
+    // The replies to so many requests fill the socket.
+    let clients = ["set=1\n".to_owned(), "get=1\n\n".repeat(10_000)].map(|requests| {
+        let mut client = server.connect();
+        client.write_all(requests.as_bytes()).unwrap();
+        client
+    });
+    for (client, what) in clients.iter().zip(["never ends its request", "never reads"]) {
+        let mut hangup = [PollFd::new(client, PollFlags::HUP)];
+        let limit = Timespec { tv_sec: 120, tv_nsec: 0 };
+        assert_eq!(poll(&mut hangup, Some(&limit)), Ok(1), "the client that {what} stays");
+    }
 }
 
 #[test]

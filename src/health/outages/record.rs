@@ -209,6 +209,16 @@ mod tests {
     }
 
     #[test]
+    fn outage_with_a_reason_beyond_24_bytes_is_left_out() {
+        for (length, count) in [(24, 1), (25, 0)] {
+            let mut record = record(1);
+            record.outages[0].reason = "a".repeat(length);
+            let text = write_record(&record, (500, 0), NOW, 1000).unwrap();
+            assert_eq!(read_record(&text, &keys(), NOW).unwrap().1.outages.len(), count);
+        }
+    }
+
+    #[test]
     fn changed_records_never_panic_and_have_plain_reasons() {
         let mut random = fastrand::Rng::with_seed(1);
         let original = write_record(&record(12), (500, 0), NOW, 1000).unwrap();

@@ -216,3 +216,33 @@ impl Connection {
 fn number(stream: Stream) -> EventData {
     EventData::new_u64(FIRST_NUMBER + u64::from(stream.0))
 }
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "a test is its own loop and owns the clock")]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::tunnel::KEY_LEN;
+
+    #[test]
+    fn fifth_connection_of_a_peer_replaces_its_oldest() {
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).unwrap();
+        let (mut connections, mut device) = (Connections::new(epoll.into()), Device::new(1, None));
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        for peer in [1, 2, 2, 2, 2, 2, 2] {
+            let (peer, stream) =
+                (PublicKey::from_bytes([peer; KEY_LEN]), connections.next_stream());
+            let socket = TcpStream::connect(address).unwrap();
+            drop(connections.add(
+                Instant::now(),
+                &mut device,
+                peer,
+                (stream, address.into()),
+                socket,
+            ));
+        }
+        assert_eq!(Vec::from_iter(connections.open.into_keys()), [1, 4, 5, 6, 7].map(Stream));
+    }
+}

@@ -165,7 +165,7 @@ mod tests {
 
     use super::*;
     use crate::packets::{Handle, start};
-    use crate::tunnel::{Device, KEY_LEN};
+    use crate::tunnel::{Device, DropReason, KEY_LEN};
 
     const LIMIT: Duration = Duration::from_secs(60);
 
@@ -196,5 +196,33 @@ mod tests {
     async fn silent_connection_is_closed() {
         let (_packets, connection, _other) = connected(&[0, 1, 1]).await;
         assert_eq!(timeout(LIMIT, connection.run()).await, Ok(true));
+    }
+
+    /// Offers bytes on an accepted connection that stays open. Returns how many initiations the
+    /// device has seen by the time that the connection is refused.
+    async fn initiations_until_refusal(bytes: &[u8]) -> u64 {
+        let (notices, _) = tokio::sync::mpsc::unbounded_channel();
+        let packets = start(Device::new(1, None), None, None, notices).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut other = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        other.write_all(bytes).await.unwrap();
+        let (socket, address) = listener.accept().await.unwrap();
+        let result = timeout(LIMIT, accepted(&packets.commands, socket, address)).await;
+        assert!(matches!(result, Ok(Ok(None))));
+        let drops = packets.with(|device, now| device.snapshot(now).drops).await.unwrap();
+        drops.get(DropReason::InvalidMac)
+    }
+
+    #[tokio::test]
+    async fn stranger_has_two_initiations_and_must_not_send_anything_else_or_stay_silent() {
+        let frame = |length: u8| [&[0, length, 1][..], &vec![0; usize::from(length) - 1]].concat();
+        let (many, longer) = (frame(148).repeat(9), frame(149));
+        let counts = tokio::join!(
+            initiations_until_refusal(&many),
+            initiations_until_refusal(&longer),
+            initiations_until_refusal(&many[..100]),
+        );
+        // A busy machine may reach the timeout before the second initiation.
+        assert!(matches!(counts, (1..=2, 0, 0)), "{counts:?}");
     }
 }

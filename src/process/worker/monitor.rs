@@ -508,3 +508,26 @@ fn cache_time(cluster: &Cluster) -> Duration {
     let has_refusal = reports.any(|report| report.gossip_port == GossipPort::Closed);
     if has_refusal && cluster.machines.iter().all(is_direct) { Duration::ZERO } else { RELAY_PAUSE }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tunnel::KEY_LEN;
+
+    #[test]
+    fn unknown_keys_fill_neither_the_log_nor_the_memory() {
+        let (notices, _) = tokio::sync::mpsc::unbounded_channel();
+        let packets = crate::packets::start(Device::new(1, None), None, None, notices).unwrap();
+        let mut monitor = Monitor::new(Arc::new(packets), None);
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
+        tracing::subscriber::with_default(subscriber.finish(), || {
+            for byte in [0; 9].into_iter().chain(1..=255) {
+                let key = PublicKey::from_bytes([byte; KEY_LEN]);
+                monitor.log_unknown_key(key, ([192, 0, 2, 1], 51820).into());
+            }
+        });
+        let lines = std::fs::read_to_string(log).unwrap().lines().count();
+        assert_eq!((lines, monitor.unknown_keys.len()), (100, 100));
+    }
+}

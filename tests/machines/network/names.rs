@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use hushwire::tunnel::Trouble;
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use crate::network::hosts::{Hosts, identities};
 use crate::support::lab::{Family, Lab, underlay};
@@ -153,6 +154,29 @@ fn next_worker_need_not_wait_for_the_lookups_of_earlier_ones() {
     }
     let log = tunnel.process().log();
     assert!(!log.contains("cannot resolve the name of a peer"), "{log}");
+}
+
+/// The worker's messages are untrusted, so the parent has a limit of its own.
+#[test]
+fn parent_starts_at_most_64_lookups_whatever_the_worker_asks_for() {
+    let (machine, identities) = (Machine::new("machine1"), identities());
+    let (_directory, path) = fake_program("getent", "exec sleep 1000");
+    let file = shared_file("", &identities);
+    let mut tunnel = Tunnel::start_through(&machine, &identities[0], &file, &["env", &path]);
+    tunnel.wait_until_attached();
+
+    // The worker's standard input is its socket to the parent.
+    let worker = Pid::from_raw(tunnel.worker().cast_signed()).expect("a process id");
+    let worker = pidfd_open(worker, PidfdFlags::empty()).expect("it runs");
+    let parent = pidfd_getfd(worker, 0, PidfdGetfdFlags::empty()).expect("we may trace it");
+    for _ in 0..70 {
+        let request = br#"{"Resolve":{"peer":0,"endpoint":0}}"#;
+        rustix::io::write(&parent, request).expect("the socket has room");
+    }
+    wait_for("a refused lookup", seconds(30), || {
+        tunnel.process().log().contains("too many DNS lookups").then_some(())
+    });
+    assert_eq!(tunnel.processes().len(), 2 + 64, "the parent, the worker and the resolvers");
 }
 
 fn children(process: u32) -> Vec<u32> {

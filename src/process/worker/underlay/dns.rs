@@ -340,4 +340,17 @@ mod tests {
         assert_eq!(lookups(60, false, true), 12);
         assert_eq!(lookups(60, false, false), 0);
     }
+
+    #[tokio::test]
+    async fn output_of_a_lookup_is_read_only_up_to_its_limit() {
+        let ((link, _parent), (outputs, output)) = (Link::pair().unwrap(), unbounded_channel());
+        let (reader, mut writer) = io::pipe().unwrap();
+        outputs.send(Some(reader.into())).unwrap();
+        let text = format!("192.0.2.1\n{}192.0.2.2\n", "\n".repeat(16 << 10));
+        std::thread::spawn(move || io::Write::write_all(&mut writer, text.as_bytes()));
+
+        let (at, permits) = (NameOf { peer: 0, endpoint: 0 }, Semaphore::new(1).into());
+        let mut lookup = Lookup { at, port: 7, link: link.into(), permits, output };
+        assert_eq!(lookup.run().await.unwrap(), ["192.0.2.1:7".parse().unwrap()]);
+    }
 }

@@ -357,6 +357,10 @@ fn source(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+
+    use tokio::io::AsyncReadExt;
+
     use super::*;
 
     #[test]
@@ -372,5 +376,23 @@ mod tests {
         assert_eq!(second.len(), MAX_PER_SOURCE);
         drop((first, second));
         assert!(unauthenticated.0.lock().unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn listener_closes_the_ninth_unauthenticated_connection_of_a_source() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connect = || TcpStream::connect(listener.local_addr().unwrap());
+        let unauthenticated = Unauthenticated::default();
+        let accept = || poll_fn(|context| unauthenticated.accept(&listener, context));
+        let mut open = Vec::new();
+        for _ in 0..8 {
+            open.push((connect().await.unwrap(), accept().await.unwrap()));
+        }
+
+        let mut ninth = connect().await.unwrap();
+        tokio::select! {
+            _ = accept() => panic!("it is accepted"),
+            read = ninth.read_u8() => assert_eq!(read.unwrap_err().kind(), io::ErrorKind::UnexpectedEof),
+        }
     }
 }
