@@ -65,14 +65,15 @@ fn owners() -> HashMap<String, Process> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::sockets::tests::ipv6_socket;
     use super::*;
 
     #[test]
     fn own_listeners_are_found_with_their_process() {
         let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let udp = std::net::UdpSocket::bind("[::1]:0").unwrap();
+        let (_udp, udp_address) = ipv6_socket();
         let pid = std::process::id();
-        let expected = [(tcp.local_addr().unwrap(), true), (udp.local_addr().unwrap(), false)];
+        let expected = [(tcp.local_addr().unwrap(), true), (udp_address, false)];
         let all = all();
         for (address, is_tcp) in expected {
             let found = all.iter().find(|it| it.address == address && it.is_tcp == is_tcp);

@@ -165,20 +165,29 @@ fn parse_address(field: &str) -> Option<SocketAddr> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::net::{TcpListener, UdpSocket};
     use std::os::fd::AsFd;
 
     use super::*;
 
+    /// Returns an IPv6 socket on loopback, and the address with which it is listed.
+    pub(in crate::alertmanager::observe) fn ipv6_socket() -> (UdpSocket, SocketAddr) {
+        // A Docker container may lack ::1, but can bind a mapped address.
+        let socket =
+            UdpSocket::bind("[::1]:0").or_else(|_| UdpSocket::bind("[::ffff:127.0.0.1]:0"));
+        let socket = socket.unwrap();
+        let address = socket.local_addr().unwrap();
+        (socket, SocketAddr::new(address.ip().to_canonical(), address.port()))
+    }
+
     #[test]
     fn both_sources_list_a_socket_with_its_user_and_inode() {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let udp = UdpSocket::bind("[::1]:0").unwrap();
-        for (protocol, address, socket) in [
-            (&TCP, tcp.local_addr().unwrap(), tcp.as_fd()),
-            (&UDP, udp.local_addr().unwrap(), udp.as_fd()),
-        ] {
+        let (udp, udp_address) = ipv6_socket();
+        for (protocol, address, socket) in
+            [(&TCP, tcp.local_addr().unwrap(), tcp.as_fd()), (&UDP, udp_address, udp.as_fd())]
+        {
             let file = rustix::fs::fstat(socket).unwrap();
             let dumped = || dump(&Netlink::sockets().unwrap(), protocol, 0).unwrap();
             for list in [&dumped as &dyn Fn() -> _, &|| read_proc(protocol)] {
