@@ -283,8 +283,8 @@ fn overlay_addresses_are_closed_before_and_after_nat() {
         let [own, underlay] = ["own", "underlay"].map(|name| host.address(name));
         let ip = if own.is_ipv4() { "ip" } else { "ip6" };
         run(&format!(
-            "nft 'table inet nat {{ chain nat {{ type filter hook prerouting priority 10000
-                 udp dport 1 {ip} daddr set {underlay}; udp dport 2 {ip} daddr set {own}; }}; }}'"
+            "nft 'table inet nat {{ chain nat {{ type nat hook prerouting priority -100
+                 udp dport 1 dnat {ip} to {underlay}; udp dport 2 dnat {ip} to {own}; }}; }}'"
         ));
     };
     assert_fates(change, cases);
