@@ -15,9 +15,13 @@
 //! state exchange has followed it, as in every join, or if it announces a member at the receiver's
 //! own address.
 //!
+//! Only the newest ping is resent. A member answers every ping, however old, and piggybacks its
+//! queued messages on each ack. A burst of acks would use up all transmissions of a message on one
+//! member, and the other members would miss it.
+//!
 //! Gossip is resent in batches, so that it does not overflow the socket of the peer's Alertmanager.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -197,6 +201,7 @@ impl ResendBuffer {
             self.state = State::InFlight;
             self.discard_older_than(now, self.max_age);
             self.due.append(&mut self.pending);
+            self.discard_superseded_pings();
         }
     }
 
@@ -279,6 +284,19 @@ impl ResendBuffer {
         }
     }
 
+    /// Discards all due pings but the newest one to each member, whose probe may still be running.
+    ///
+    /// The messages that are piggybacked on a discarded ping still arrive: memberlist has also sent
+    /// them in other datagrams, to this member or to one that passes them on.
+    fn discard_superseded_pings(&mut self) {
+        let mut pinged = HashSet::new();
+        for entry in std::mem::take(&mut self.due).into_iter().rev() {
+            if pinged_member(&entry.packet).is_none_or(|member| pinged.insert(member)) {
+                self.due.push_front(entry);
+            }
+        }
+    }
+
     fn trim_history(&mut self, now: Instant) {
         let is_old = |entry: &Entry| {
             now.saturating_duration_since(entry.sent) > HISTORY_TTL
@@ -302,6 +320,14 @@ fn names_receiver(packet: &[u8]) -> bool {
         is_named |= node.address.ip() == headers.destination;
     });
     is_named
+}
+
+/// Returns the destination of a packet, if the packet is a memberlist ping.
+fn pinged_member(packet: &[u8]) -> Option<SocketAddr> {
+    let headers = Headers::of(packet)?;
+    let (_, port) = headers.ports?;
+    let (_, message) = memberlist::split_label(headers.payload(packet));
+    memberlist::is_ping(message).then_some((headers.destination, port).into())
 }
 
 #[cfg(test)]

@@ -65,11 +65,7 @@ fn string(text: &[u8]) -> Vec<u8> {
 
 /// Passes each member that a datagram declares alive to `visit`. The label must have been removed.
 pub(crate) fn read_alive(datagram: &[u8], mut visit: impl FnMut(Node)) -> io::Result<()> {
-    let message = match datagram {
-        [CHECKSUM, _, _, _, _, rest @ ..] => rest,
-        _ => datagram,
-    };
-    match open(message)? {
+    match open(strip_checksum(datagram))? {
         (ALIVE, mut reader) => visit(Node::read(&mut reader)?),
         (COMPOUND, mut reader) => {
             let lengths: io::Result<Vec<_>> =
@@ -85,6 +81,38 @@ pub(crate) fn read_alive(datagram: &[u8], mut visit: impl FnMut(Node)) -> io::Re
         _ => {}
     }
     Ok(())
+}
+
+/// Returns true if a datagram is a ping, with or without piggybacked messages. The label must have
+/// been removed.
+pub(crate) fn is_ping(datagram: &[u8]) -> bool {
+    let read = || -> io::Result<bool> {
+        let (mut kind, mut reader) = open(strip_checksum(datagram))?;
+        if kind == COMPOUND {
+            // A ping is always the first part, and follows the lengths of all parts.
+            for _ in 0..reader.byte()? {
+                reader.big_endian(2)?;
+            }
+            kind = reader.byte()?;
+        }
+        // The type alone is no proof: encrypted gossip, or another protocol, can begin with it.
+        let mut has_sequence_number = false;
+        if kind == PING {
+            reader.map(|_, field, _| {
+                has_sequence_number |= field == b"SeqNo";
+                Ok(())
+            })?;
+        }
+        Ok(has_sequence_number)
+    };
+    read().unwrap_or(false)
+}
+
+fn strip_checksum(datagram: &[u8]) -> &[u8] {
+    match datagram {
+        [CHECKSUM, _, _, _, _, rest @ ..] => rest,
+        _ => datagram,
+    }
 }
 
 /// Returns the type of a message and a reader of its body, which it decompresses if necessary.
@@ -178,5 +206,54 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     match <[u8; 4]>::try_from(bytes) {
         Ok(ipv4) => Some(ipv4.into()),
         Err(_) => Some(Ipv6Addr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BARE_PING: &[u8] = b"\x00\x82\xa4Node\xa1b\xa5SeqNo\x07";
+    const ACK: &[u8] = b"\x02\x82\xa7Payload\xa0\xa5SeqNo\x07";
+    const INDIRECT_PING: &[u8] = b"\x01\x82\xa4Node\xa1b\xa5SeqNo\x07";
+    const SILENCE: &[u8] = b"\x08\x0a\x03sil";
+    /// A ping with two piggybacked silences, captured from Alertmanager 0.25.
+    const COMPRESSED_PING: &str = "\
+        0982a4416c676f00a3427566da0148000f0c00d006c01e83000a9172f2864c195d30623411726308952c528e\
+        5c9171c388911b33644ca1126409961845a4949a52260e4317aaa6bca923674c992064c8c821a5600c000131\
+        67d62cc3d0214489142d66b162a3891324546e383932648610194ba128a11194a64d286fe4d06936c2100205\
+        03e6a46123618e1c056814909021c60c991930c4d06841c3cc8d317cc3e090d102879830655ac0b85166cc5f\
+        1c61720cae21418184006134148831a306480d0c1000dab72d9b0108bcdc455b25408401d1ae32917aa022f4\
+        e8d2a753af1620a4001d3969c2b0519240ce4c37775be47021e135a06eb3669f4dbbb6eddbb8246890199323\
+        4698183114872113be6f19c26272d0d82ba6069930336e8491d13d878cca973317085923c70cd0a291661a04\
+        f1d4b34f2f01b8069b6cb4d926e069051e18406fbf05375c71c725870373ce41375b40";
+
+    fn compound(first: &[u8], second: &[u8]) -> Vec<u8> {
+        [&[COMPOUND, 2, 0, first.len() as u8, 0, second.len() as u8], first, second].concat()
+    }
+
+    #[test]
+    fn ping_is_recognised_in_each_encoding() {
+        let byte = |at| u8::from_str_radix(&COMPRESSED_PING[at..at + 2], 16).unwrap();
+        let compressed = (0..COMPRESSED_PING.len()).step_by(2).map(byte).collect();
+        for ping in [BARE_PING.to_vec(), compound(BARE_PING, SILENCE), compressed] {
+            assert!(is_ping(&ping), "{ping:x?}");
+            assert!(is_ping(&[&[CHECKSUM, 1, 2, 3, 4], &ping[..]].concat()), "{ping:x?}");
+        }
+    }
+
+    #[test]
+    fn other_datagrams_are_not_pings() {
+        for message in [ACK, INDIRECT_PING, SILENCE] {
+            assert!(!is_ping(message), "{message:x?}");
+            assert!(!is_ping(&compound(message, SILENCE)), "{message:x?}");
+        }
+        // Encrypted gossip begins with a version, which can be 0, and goes on with random bytes.
+        for second in 0..=u8::MAX {
+            assert!(!is_ping(&[PING, second, 0xa1, b'x', 1]), "{second}");
+        }
+        for length in 0..BARE_PING.len() {
+            assert!(!is_ping(&BARE_PING[..length]), "{length}");
+        }
     }
 }
