@@ -1,10 +1,13 @@
 //! The resend buffer: gossip of the last 30 s arrives after any kind of outage, and what does not
-//! is counted.
+//! is counted. Of the pings, only the newest one is resent.
 
 use std::time::Duration;
 
+use hushwire::tunnel::Gossip;
+use mock_instant::MockClock;
+
 use crate::net::{Net, Path, millis, seconds};
-use crate::wire::{Delivery, gossip};
+use crate::wire::{Delivery, GOSSIP, Wire, gossip, udp};
 
 const INTERVAL: Duration = millis(200);
 
@@ -200,4 +203,86 @@ fn successor_resends_the_gossip_of_a_replaced_device() {
     net.run(seconds(3));
     assert!(!net.flows[0].has_arrived(0), "the first packet has kept its age");
     assert_eq!(missing_and_expired(&net), (1, 1), "{}", net.report());
+}
+
+/// B's member would answer each ping with an ack that uses up a transmission of its queued
+/// messages. After three, it would have none left for a third member.
+#[test]
+fn only_the_newest_ping_is_resent_with_the_other_gossip() {
+    type Encoding = fn(Vec<u8>) -> Vec<u8>;
+    let encodings: [(&str, Encoding); 3] = [
+        ("bare", |ping| ping),
+        ("with a label", |ping| [b"\xf4\x02eu", &ping[..]].concat()),
+        ("with a message", |ping| {
+            [&[7, 2, 0, ping.len() as u8, 0, 2], &ping[..], &message(0)].concat()
+        }),
+    ];
+    for (name, encode) in encodings {
+        for is_one_way in [true, false] {
+            let sent = (1..=8).map(|n| [(GOSSIP, encode(ping(n))), (GOSSIP, message(n))]);
+            let mut expected: Vec<_> = (1..=8).map(|n| (GOSSIP, message(n))).collect();
+            expected.insert(7, (GOSSIP, encode(ping(8))));
+            assert_eq!(resent_after_outage(sent, is_one_way), expected, "{name}, {is_one_way}");
+        }
+    }
+}
+
+#[test]
+fn each_cluster_keeps_its_newest_ping() {
+    let sent = (1..=8).map(|n| [(GOSSIP, ping(n)), (OTHER_CLUSTER, ping(n))]);
+    assert_eq!(resent_after_outage(sent, false), [(GOSSIP, ping(8)), (OTHER_CLUSTER, ping(8))]);
+}
+
+/// The gossip port of a second memberlist cluster.
+const OTHER_CLUSTER: u16 = 7946;
+
+/// The destination port and the payload of a gossip datagram.
+type Datagram = (u16, Vec<u8>);
+
+fn ping(number: u8) -> Vec<u8> {
+    [&b"\x00\x82\xa4Node\xa1b\xa5SeqNo"[..], &[number]].concat()
+}
+
+/// Returns a message of Alertmanager's own, such as a silence.
+fn message(number: u8) -> Vec<u8> {
+    vec![8, number]
+}
+
+/// Lets A send two datagrams in each second of an outage. Returns the datagrams that B receives
+/// afterwards, without their repeats.
+fn resent_after_outage(
+    sent: impl Iterator<Item = [Datagram; 2]>,
+    is_one_way: bool,
+) -> Vec<Datagram> {
+    const STEP: Duration = millis(10);
+    let run = |wire: &mut Wire, time: Duration, is_cut: bool| {
+        for _ in 0..time.as_millis() / STEP.as_millis() {
+            MockClock::advance(STEP);
+            wire.pass_with(STEP, |from_a, _| match is_cut && (from_a || !is_one_way) {
+                true => Delivery::Lose,
+                false => Delivery::Deliver,
+            });
+        }
+    };
+    let ports = vec![GOSSIP, OTHER_CLUSTER];
+    let mut wire = Wire::with(Some(Gossip { ports, ..gossip() })).connect();
+    run(&mut wire, seconds(5), false);
+    for datagrams in sent {
+        for (port, payload) in datagrams {
+            let mut packet = udp(&wire.a.overlay, &wire.b.overlay, &payload);
+            packet[22..24].copy_from_slice(&port.to_be_bytes());
+            wire.a.send(wire.now, &packet);
+        }
+        run(&mut wire, seconds(1), true);
+    }
+    run(&mut wire, seconds(5), false);
+
+    let mut received = Vec::new();
+    for packet in &wire.b.received {
+        let datagram = (u16::from_be_bytes([packet[22], packet[23]]), packet[28..].to_vec());
+        if !received.contains(&datagram) {
+            received.push(datagram);
+        }
+    }
+    received
 }
