@@ -394,6 +394,21 @@ fn doctor_names_the_setting_for_a_taken_gossip_port_and_then_the_restart() {
 }
 
 #[test]
+fn neither_the_supervisor_nor_the_launcher_opens_the_key() {
+    let lab = Lab::new(1);
+    // Without -f, strace follows no child, such as the tunnel.
+    let host = Host::new(&lab).behind(&["strace", "--output=/run/opened", "--trace=%file"]);
+    let opens_key = |subcommand, arguments: &[&str]| {
+        let words = host.words(subcommand, arguments);
+        host.machine.run("env", &Vec::from_iter(words.iter().map(String::as_str)));
+        host.machine.run("cat", &["/run/opened"]).contains("private.key")
+    };
+    assert!(opens_key("alertmanager-flags", &[]));
+    assert!(!opens_key("exec", &["--", "true"]));
+    assert!(!opens_key("run", &["--user=nobody", "--wait=60", "--", "true"]));
+}
+
+#[test]
 fn nothing_starts_unless_the_user_can_be_changed() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
