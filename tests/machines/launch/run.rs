@@ -429,8 +429,9 @@ fn nothing_starts_unless_the_user_can_be_changed() {
 #[test]
 fn signals_reach_only_the_command_and_ctrl_c_does_so_once() {
     let lab = Lab::new(1);
-    // A background job inherits SIGINT as ignored, and a shell could not trap it then.
-    let host = Host::new(&lab).behind(&["setsid", "env", "--default-signal=INT"]);
+    // A background job inherits SIGINT as ignored, and with nohup also SIGHUP. A shell could not
+    // trap them then.
+    let host = Host::new(&lab).behind(&["setsid", "env", "--default-signal=INT,HUP"]);
     let mut run =
         host.start_script("for s in INT HUP USR1 ALRM; do trap \"echo got SIG$s\" $s; done");
     let tunnel = child(&run, "--watch");
