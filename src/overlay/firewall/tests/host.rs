@@ -1,4 +1,4 @@
-//! A host whose interfaces are TUN devices, and that shows what its firewall does with one packet.
+//! A test host whose interfaces are TUN devices. It reports the fate of each packet.
 //!
 //! The kernel handles a packet within the call that sends it, so a drop needs no waiting.
 

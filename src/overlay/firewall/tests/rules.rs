@@ -1,5 +1,5 @@
-//! What the table does with single packets, in IPv4 and IPv6. A new rule needs a case here
-//! that fails without it.
+//! Checks the verdict of the firewall table on single packets, in IPv4 and IPv6.
+//! A new rule needs a case here that fails without it.
 //!
 //! A case is a line: where the packet enters, its kind, source and destination, where it would
 //! leave, and its fate, with the counter that it raises. `local` stands for a socket of the host.
