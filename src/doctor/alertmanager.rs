@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use ipnet::IpNet;
 
+use super::container::{self, sidecar_fix};
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::missing_members::LocalMember;
@@ -166,7 +167,7 @@ impl<'a> LocalAlertmanager<'a> {
             listed,
             launch,
             holder,
-            container_fix: super::container::launcher_fix(&status.interface, netns),
+            container_fix: container::launcher_fix(&status.interface, netns),
         }))
     }
 
@@ -427,6 +428,11 @@ impl<'a> LocalAlertmanager<'a> {
             failure.with_fix(fix)
         } else if self.is_listening() {
             failure
+        } else if let Some(fix) = sidecar_fix() {
+            // A sidecar cannot see whether the launcher has --migrate=listen.
+            failure.with_fix(format!(
+                "between the two deploys of a live cluster, this is normal. Otherwise, {fix}"
+            ))
         } else {
             failure.with_fix(self.launcher_fix())
         }
@@ -435,7 +441,7 @@ impl<'a> LocalAlertmanager<'a> {
     /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on
     /// a repeated flag.
     fn launcher_fix(&self) -> String {
-        let fix = self.container_fix.clone().or_else(attach::explain);
+        let fix = self.container_fix.clone().or_else(sidecar_fix).or_else(attach::explain);
         fix.unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned())
     }
 

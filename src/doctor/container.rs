@@ -43,6 +43,16 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
     is_in_container.then(|| fix_in_container(interface, &processes))
 }
 
+/// Returns how to put the member on the overlay, if this command runs in a sidecar, which sees
+/// neither Alertmanager's process nor the host.
+pub(super) fn sidecar_fix() -> Option<String> {
+    discover::is_in_sidecar().then(|| {
+        "Alertmanager's container must start through `hushwire exec`, which logs what it did; see \
+         config/pod/sidecar/README.md"
+            .to_owned()
+    })
+}
+
 /// Returns the fix for a container that runs these Alertmanagers, if any.
 fn fix_in_container(interface: &InterfaceStatus, processes: &[Process]) -> String {
     if let Some(advice) = processes.iter().find_map(Process::wrapper_advice) {
