@@ -30,7 +30,7 @@ fn root_keeps_the_files_of_another_user() {
     let service = "user: root, \
         volumes: ['./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro', './state:/alertmanager', SECRETS]";
     let files = "chown 1000:1000 secrets/token state; chmod 600 secrets/token; chmod 700 state";
-    assert_eq!(moves("", service, files), DAC_OVERRIDE);
+    assert_eq!(capabilities_after_move("", service, files), DAC_OVERRIDE);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn user_keeps_its_own_and_its_added_groups() {
         volumes: ['./alertmanager.yml:/am.yml:ro', './state:/state', SECRETS]";
     let files =
         "chown :1000 secrets/token; chmod 640 secrets/token; chown :2000 state; chmod 770 state";
-    assert_eq!(moves("", service, files), 0);
+    assert_eq!(capabilities_after_move("", service, files), 0);
 }
 
 #[test]
@@ -52,20 +52,20 @@ fn read_only_image_keeps_its_user_its_paths_and_its_secrets() {
     let service = "read_only: true, cap_drop: [ALL], \
         volumes: ['./alertmanager.yml:/opt/am/conf.yml:ro', './state:/opt/am/data', SECRETS]";
     let files = "chown 1001 secrets/token; chmod 600 secrets/token; chmod 770 state";
-    assert_eq!(moves(image, service, files), 0);
+    assert_eq!(capabilities_after_move(image, service, files), 0);
 }
 
 /// Deploys a service before and after the guide's change, and returns Alertmanager's capabilities
 /// afterwards. `image` has lines of a Dockerfile, and the commands `files` protect the token and
 /// the storage.
 #[track_caller]
-fn moves(image: &str, service: &str, files: &str) -> u64 {
+fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
     let lab = Lab::new(1);
     let machine = lab.machine(1);
     let mut operator = Operator::new(machine);
     let docker = Docker::start(machine, &[]);
     build_image(&docker, image);
-    let tokens = receive_pages(machine.listen(RECEIVER).expect("the port is free"));
+    let token = token_of_first_page(machine.listen(RECEIVER).expect("the port is free"));
 
     let service = service.replace("SECRETS", "'./secrets:/run/secrets:ro'");
     let file =
@@ -93,7 +93,7 @@ fn moves(image: &str, service: &str, files: &str) -> u64 {
         (&before.uid, &before.groups, &before.command)
     );
     operator.type_in(&block("block:run-test-alert"));
-    assert_eq!(tokens.recv_timeout(seconds(90)).expect("a page"), "Bearer made-up");
+    assert_eq!(token.recv_timeout(seconds(90)).expect("a page"), "Bearer made-up");
 
     // The silence of the old container must be there, and the new one must save it again.
     assert_has_silence(machine);
@@ -170,7 +170,7 @@ impl Identity {
 }
 
 /// Returns the header `Authorization` of the first page.
-fn receive_pages(listener: TcpListener) -> Receiver<String> {
+fn token_of_first_page(listener: TcpListener) -> Receiver<String> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         let (client, _) = listener.accept().expect("a connection");
