@@ -19,7 +19,7 @@ podAnnotations:
   config.linkerd.io/skip-outbound-ports: "9094,51820"
 extraInitContainers:
   - name: hushwire-launcher
-    image: &image hushwire:0.13.0 # in your registry
+    image: &image hushwire:0.14.0 # in your registry
     args: [install-launcher, /opt/hushwire]
     resources: &resources
       requests: {cpu: 10m, memory: 16Mi}
