@@ -33,10 +33,9 @@ use tunnel::Tunnel;
 const RARE_SIGNALS: [Signal; 5] =
     [Signal::ABORT, Signal::ALARM, Signal::CONT, Signal::POWER, Signal::WINCH];
 
-/// How long the tunnel keeps running after Alertmanager's clean exit, to send its last packets.
-const FLUSH_TIME: Duration = Duration::from_millis(100);
-/// How long the tunnel keeps running after Alertmanager's crash, to notice the crash and send the
-/// leave message.
+/// How long the tunnel keeps running after Alertmanager's exit, to notice it and send the leave
+/// message. A clean exit needs that too: Alertmanager's own message cannot reach the members that
+/// are outside the overlay.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
 /// How long the tunnel may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,7 +62,7 @@ pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Re
         Supervisor { signals, member, tunnel: Tunnel::new(up, lock), is_stopping: false };
     let status = supervisor.wait_for_member();
     supervisor.stop_rest_of_group();
-    supervisor.stop_tunnel(if status.success() { FLUSH_TIME } else { LEAVE_TIME });
+    supervisor.stop_tunnel();
     signals::exit_like(status)
 }
 
@@ -130,10 +129,10 @@ impl Supervisor {
         }
     }
 
-    /// Lets the tunnel run for the `grace` period, and then stops it.
-    fn stop_tunnel(&self, grace: Duration) {
+    /// Lets the tunnel send the leave message, and then stops it.
+    fn stop_tunnel(&self) {
         let Some(tunnel) = self.tunnel.pid() else { return };
-        if self.exits_within(tunnel, grace) {
+        if self.exits_within(tunnel, LEAVE_TIME) {
             return;
         }
 

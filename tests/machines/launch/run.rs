@@ -138,10 +138,15 @@ impl<'lab> Host<'lab> {
         run
     }
 
-    fn start_peer(&self, lab: &'lab Lab) -> (Tunnel<'lab>, Alertmanager<'lab>) {
+    fn start_tunnel_of_peer(&self, lab: &'lab Lab) -> Tunnel<'lab> {
         let file = fs::read_to_string(self.path("hushwire.toml")).expect("cannot read a file");
         let mut tunnel = Tunnel::start(lab.machine(2), &self.identities[1], &file);
         tunnel.wait_until_attached();
+        tunnel
+    }
+
+    fn start_peer(&self, lab: &'lab Lab) -> (Tunnel<'lab>, Alertmanager<'lab>) {
+        let tunnel = self.start_tunnel_of_peer(lab);
         let launcher = tunnel.launcher(&[]);
         (tunnel, Alertmanager::start_through(lab.machine(2), &launcher, CONFIGURATION, &[]))
     }
@@ -628,6 +633,32 @@ fn lost_key_and_missing_capability_are_named_after_a_good_start() {
 /// The tunnel stays for only a second or two to send the leave, which a busy machine can miss.
 mod timed {
     use super::*;
+
+    /// The last deploy in step 2 of a rollback: the firewall drops Alertmanager's own leave.
+    #[test]
+    fn peer_outside_the_overlay_gets_the_leave_after_each_clean_stop() {
+        let lab = Lab::new(2);
+        let host = Host::new(&lab).without_strict().behind(AS_PROCESS_1);
+        let tunnel = host.start_tunnel_of_peer(&lab);
+        let mut peer = Alertmanager::start_through(
+            lab.machine(2),
+            &tunnel.launcher(&["--migrate=listen"]),
+            CONFIGURATION,
+            &["--cluster.advertise-address=192.0.2.2:9094".to_owned()],
+        );
+        for _ in 0..8 {
+            let mut member = host.start();
+            let both = ["10.99.0.1:9094", "192.0.2.2:9094"].map(String::from);
+            peer.wait_for_members(&both, seconds(40));
+            peer.wait_for_silence(&member.silence("after the join"), seconds(40));
+            std::thread::sleep(seconds(3));
+
+            let unshare = member.process();
+            kill(child(unshare, "run"), Signal::SIGTERM).unwrap();
+            wait_for("the supervisor's exit", seconds(30), || unshare.ended());
+            assert_eq!(peer.cluster().1, both[1..], "{}", peer.process().log());
+        }
+    }
 
     #[test]
     fn peer_gets_the_leave_after_a_stop_a_crash_and_the_death_of_the_supervisor() {
