@@ -12,6 +12,7 @@
 mod state_lock;
 mod tunnel;
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -20,13 +21,15 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use rustix::process::{
-    Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper,
+    test_kill_process_group, wait,
 };
 
 use crate::alertmanager::launch::log::warn;
 use crate::alertmanager::launch::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
+use crate::alertmanager::observe::discover::Process;
 use crate::sys::signals::{self, Blocked};
-use crate::sys::spawn;
+use crate::sys::{platform, spawn};
 use tunnel::Tunnel;
 
 /// The signals that are forwarded in addition to those that the launcher handles.
@@ -37,11 +40,12 @@ const RARE_SIGNALS: [Signal; 5] =
 /// message. A clean exit needs that too: Alertmanager's own message cannot reach the members that
 /// are outside the overlay.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
-/// How long the tunnel may take to stop before it is killed.
+/// How long the tunnel may take to stop, and after it the other children.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an Alertmanager may outlive its wrapper at a stop, and how often to check for its exit.
+/// How long an Alertmanager may outlive its wrapper at a stop.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(20);
-const GROUP_INTERVAL: Duration = Duration::from_millis(50);
+/// How often to check for processes whose exit may send us no signal.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The wait for a signal if no timer is running.
 const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 
@@ -63,6 +67,10 @@ pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Re
     let status = supervisor.wait_for_member();
     supervisor.stop_rest_of_group();
     supervisor.stop_tunnel();
+    // On a host, the children are the caller's business, and they outlive this process.
+    if platform::is_in_container() || getpid().is_init() {
+        supervisor.stop_other_children();
+    }
     signals::exit_like(status)
 }
 
@@ -117,7 +125,7 @@ impl Supervisor {
             && test_kill_process_group(self.member).is_ok()
             && Instant::now() < deadline
         {
-            self.signals.wait(GROUP_INTERVAL);
+            self.signals.wait(EXIT_POLL_INTERVAL);
             self.reap_children();
         }
     }
@@ -143,6 +151,33 @@ impl Supervisor {
             let _ = kill_process(tunnel, Signal::KILL);
             warn("the tunnel did not stop, and was killed");
             self.exits_within(tunnel, STOP_TIMEOUT);
+        }
+    }
+
+    /// Stops what a start script has started before its `exec`, which has ended the script's trap.
+    /// The container would kill those processes, and a socat would leave its socket behind.
+    ///
+    /// This never signals our own process group, which may include the caller.
+    fn stop_other_children(&self) {
+        // Adopt the children of a subshell that dies, also if another process is process 1. If
+        // that fails, they end with the container.
+        let _ = set_child_subreaper(Some(getpid()));
+
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        let mut signalled = HashSet::new();
+        loop {
+            while reap().is_some() {}
+            let children = Process { pid: std::process::id() }.children();
+            let children = Vec::from_iter(children.filter_map(|it| Pid::from_raw(it.pid as i32)));
+            if children.is_empty() || deadline <= Instant::now() {
+                return;
+            }
+
+            for child in children.into_iter().filter(|child| signalled.insert(*child)) {
+                // This fails only without CAP_KILL, of which the start has warned.
+                let _ = kill_process(child, Signal::TERM);
+            }
+            self.signals.wait(EXIT_POLL_INTERVAL);
         }
     }
 

@@ -614,6 +614,34 @@ fn child_of_a_shell_without_exec_gets_the_time_to_save() {
     assert!(unshare.log().contains("SAVED"));
 }
 
+/// Starts two socats, one of them in a subshell, and a child that ignores SIGTERM.
+const START_SCRIPT: &str = r#"socat UNIX-LISTEN:/run/direct.socat,fork /dev/null &
+(socat UNIX-LISTEN:/run/nested.socat,fork /dev/null; true) &
+(trap '' TERM; exec sleep 60) &
+until [ -S /run/direct.socat ] && [ -S /run/nested.socat ]; do sleep 0.1; done
+exec "$@""#;
+
+#[test]
+fn children_of_a_start_script_are_stopped_in_a_container_and_the_caller_lives() {
+    // The caller shares its process group with the supervisor, and a signal would kill it.
+    const CALLER: &str = r#""$@"; echo status $?; find /run -name '*.socat'; echo caller lives"#;
+    for (place, has_sockets) in [(IN_CONTAINER, false), (ON_HOST, true)] {
+        let lab = Lab::new(1);
+        let host = Host::new(&lab).behind(&["sh", "-c", START_SCRIPT, "sh"]);
+        let host = host.behind(&["sh", "-c", CALLER, "sh"]).behind(place).behind(AS_PROCESS_1);
+        let mut unshare = host.start_script("trap 'exit 7' TERM");
+
+        let caller = child(&unshare, "caller lives");
+        kill(children(caller)[0], Signal::SIGTERM).unwrap();
+        wait_for("the caller's exit", seconds(30), || unshare.ended());
+        let log = unshare.log();
+        assert!(log.contains("status 7") && log.contains("caller lives"), "{log}");
+        for socket in ["/run/direct.socat", "/run/nested.socat"] {
+            assert_eq!(log.lines().any(|line| line == socket), has_sockets, "{log}");
+        }
+    }
+}
+
 #[test]
 fn lost_key_and_missing_capability_are_named_after_a_good_start() {
     let lab = Lab::new(1);
