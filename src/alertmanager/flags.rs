@@ -5,7 +5,7 @@
 //! those that Alertmanager will refuse.
 
 use std::ffi::{OsStr, OsString};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
@@ -140,10 +140,30 @@ impl Flags {
         self.value("--cluster.label").unwrap_or_default()
     }
 
+    /// Returns the address that Alertmanager binds for gossip; `None` if that port is closed.
+    ///
+    /// All spellings of "all addresses" give `[::]`, the dual-stack socket that Go opens for them.
+    /// A host name is one of those spellings, because memberlist does not resolve it.
+    pub(crate) fn listen_address(&self) -> Option<SocketAddr> {
+        let everywhere = |port| SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
+        let Some(text) = self.value(LISTEN) else { return Some(everywhere(DEFAULT_GOSSIP_PORT)) };
+        let port = text.rsplit_once(':')?.1.parse().ok()?;
+        Some(
+            parse_address(&text).filter(|it| !it.ip().is_unspecified()).unwrap_or(everywhere(port)),
+        )
+    }
+
+    /// Returns true if these flags make Alertmanager bind a socket to this address.
+    pub(crate) fn listens_on(&self, socket: SocketAddr) -> bool {
+        // On a kernel without IPv6, the socket for all addresses is `0.0.0.0`.
+        let is_everywhere = |it: SocketAddr| it.ip().is_unspecified() && it.port() == socket.port();
+        self.listen_address()
+            .is_some_and(|own| own == socket || is_everywhere(own) && is_everywhere(socket))
+    }
+
     /// Returns the gossip port; `None` if that is closed.
     pub(crate) fn gossip_port(&self) -> Option<u16> {
-        let Some(address) = self.value(LISTEN) else { return Some(DEFAULT_GOSSIP_PORT) };
-        address.rsplit_once(':')?.1.parse().ok()
+        self.listen_address().map(|address| address.port())
     }
 
     /// Returns the port of the API, if a flag sets it.
@@ -218,7 +238,8 @@ impl Flags {
         match step {
             Migration::Listen => {
                 let advertised = self.value(ADVERTISE).filter(|value| !value.is_empty());
-                let advertised = advertised.or_else(|| self.value(LISTEN).filter(is_specific));
+                let advertised =
+                    advertised.or_else(|| self.value(LISTEN).filter(|it| is_specific(it)));
                 flags.extend(advertised.map(|address| format!("{ADVERTISE}={address}")));
                 flags.extend(self.addresses().into_iter().filter(|flag| flag.starts_with(PEER)));
             }
@@ -264,10 +285,16 @@ pub(super) fn web_address_in(line: &str) -> Option<&str> {
     line.split_once(WEB_LISTEN)?.1.split("--").next()
 }
 
-/// Returns true for a single IP address with a port. Go also accepts IPv4 in brackets.
-fn is_specific(address: &impl AsRef<str>) -> bool {
-    let (host, _) = address.as_ref().rsplit_once(':').unwrap_or_default();
-    host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| !ip.is_unspecified())
+/// Parses an IP address with a port, as Go does: IPv4 may be in brackets, or mapped into IPv6.
+pub(crate) fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.rsplit_once(':')?;
+    let ip: IpAddr = host.trim_matches(['[', ']']).parse().ok()?;
+    Some(SocketAddr::new(ip.to_canonical(), port.parse().ok()?))
+}
+
+/// Returns true for a single IP address with a port.
+fn is_specific(text: &str) -> bool {
+    parse_address(text).is_some_and(|address| !address.ip().is_unspecified())
 }
 
 /// Parses a duration in Go's syntax, such as `500ms` or `1m30s`. Units below a millisecond are not
@@ -332,6 +359,28 @@ mod tests {
         assert_eq!(flags.value("--cluster.label").as_deref(), Some("a=b"));
         assert_eq!(flags.value("--cluster.labels").as_deref(), Some("c"));
         assert_eq!((flags.value("--cluster"), flags.value("--last")), (None, None));
+    }
+
+    #[test]
+    fn listen_flag_matches_the_socket_that_go_opens_for_it() {
+        let sockets =
+            ["[::]:9094", "0.0.0.0:9094", "10.99.0.1:9094", "[fd99::1]:9094", "[::]:9095"];
+        let matching = |line: &str| {
+            let flags = parse(line);
+            Vec::from_iter(sockets.into_iter().filter(|it| flags.listens_on(it.parse().unwrap())))
+        };
+        assert_eq!(matching(""), sockets[..2]);
+        for (values, expected) in [
+            ("0.0.0.0:9094 :9094 [::]:9094 [0::0]:9094 localhost:9094", &sockets[..2]),
+            ("10.99.0.1:9094 [10.99.0.1]:9094 [::ffff:10.99.0.1]:09094", &sockets[2..3]),
+            ("[fd99::1]:9094 [FD99:0::01]:9094", &sockets[3..4]),
+            (":9095", &sockets[4..]),
+            (" 9094 10.99.0.2:9094", &[]),
+        ] {
+            for value in values.split(' ') {
+                assert_eq!(matching(&format!("{LISTEN}={value}")), expected, "{value}");
+            }
+        }
     }
 
     #[test]

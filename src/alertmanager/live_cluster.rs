@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use super::flags::{ADVERTISE, Flags, LISTEN};
+use super::flags::{ADVERTISE, Flags, parse_address};
 use super::membership;
 use super::observe::api::Api;
 use super::observe::discover::{self, Process};
@@ -357,7 +357,7 @@ fn has_the_interface(process: Process, config: &Config) -> bool {
 /// Returns true if a container advertises the gossip port at an address that is not its own, such
 /// as the host's. That suggests a cluster with members on other machines.
 fn advertises_published_port(process: Process, config: &Config) -> bool {
-    let Some(Ok(address)) = process.flags().value(ADVERTISE).map(|text| text.parse::<SocketAddr>())
+    let Some(address) = process.flags().value(ADVERTISE).and_then(|text| parse_address(&text))
     else {
         return false;
     };
@@ -494,7 +494,7 @@ fn covers(users: &Users, uid: Option<u32>, gossip: SocketAddr, config: &Config) 
 }
 
 fn is_on_overlay(process: Process, config: &Config) -> bool {
-    process.flags().value(LISTEN).is_some_and(|address| is_in_overlay(&address, config))
+    process.flags().listen_address().is_some_and(|address| config.is_in_overlay(address.ip()))
 }
 
 fn old_peers(flags: &Flags, config: &Config) -> Vec<String> {
@@ -502,5 +502,5 @@ fn old_peers(flags: &Flags, config: &Config) -> Vec<String> {
 }
 
 fn is_in_overlay(address: &str, config: &Config) -> bool {
-    address.parse().is_ok_and(|address: SocketAddr| config.is_in_overlay(address.ip()))
+    parse_address(address).is_some_and(|address| config.is_in_overlay(address.ip()))
 }

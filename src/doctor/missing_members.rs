@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::finding::{Check, THIS_MACHINE};
+use crate::alertmanager::flags::parse_address;
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::observed;
 use crate::cause::{Cause, Context};
@@ -128,7 +129,7 @@ impl LocalMember<'_> {
     /// Returns true if no `--cluster.peer` can refer to this address. A flag with a host name
     /// counts as a possible match.
     fn lacks_peer_flag(&self, address: SocketAddr) -> bool {
-        let is_other = |flag: &String| flag.parse().is_ok_and(|it: SocketAddr| it != address);
+        let is_other = |flag: &String| parse_address(flag).is_some_and(|it| it != address);
         self.peer_flags.is_some_and(|flags| flags.iter().all(is_other))
     }
 }

@@ -8,7 +8,7 @@ use rustix::thread::CapabilitySet;
 
 use super::finding::{Check, Subject};
 use super::storage;
-use crate::alertmanager::flags::{Flags, LISTEN};
+use crate::alertmanager::flags::Flags;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::supervised::Supervisor;
@@ -166,7 +166,7 @@ fn check_gossip_port(supervisor: Supervisor, config: &Config) -> Option<Check> {
         return Some(Check::diagnosed(Cause::Migration, message.to_owned(), fix));
     }
 
-    let listens: SocketAddr = flags.value(LISTEN)?.parse().ok()?;
+    let listens = flags.listen_address()?;
     (listens.ip() == own.ip() && listens != own).then(|| {
         let message = format!("it listens on {listens}, but [gossip] port is now {}", own.port());
         let fix = "restart `hushwire run`, or its container, and Alertmanager gets that port";
@@ -190,8 +190,7 @@ fn after_first_deploy(flags: &Flags, config: &Config) -> String {
     }
 
     // The launcher has left Alertmanager its old address if a proxy holds the port.
-    let listens = flags.value(LISTEN).and_then(|address| address.parse::<SocketAddr>().ok());
-    let is_proxied = listens.is_some_and(|address| !address.ip().is_unspecified());
+    let is_proxied = flags.listen_address().is_some_and(|address| !address.ip().is_unspecified());
     let next = if flags.has_tls() || is_proxied { QUICK_STEP } else { ROLLING_STEP };
     format!(
         "check that a new test alert to this member alone pages. Once all members have had the \

@@ -127,7 +127,7 @@ pub(crate) fn has_begun(service: &Service) -> bool {
 pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
     let expected = mode.and_then(Mode::launch_mode);
     let is_in_effect = |process: Process| {
-        let listen = process.flags().value(LISTEN).and_then(|it| it.parse::<SocketAddr>().ok());
+        let listen = process.flags().listen_address().filter(|it| !it.ip().is_unspecified());
         process.launch_mode() == expected
             && (expected != Some(LaunchMode::Overlay)
                 || listen.is_some_and(|it| !is_outdated(it, mode)))
@@ -413,8 +413,7 @@ pub(crate) fn tls_warning(service: &Service, restart: Restart) -> Option<String>
 
 /// Returns the port on which a service's Alertmanager gossips now.
 pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
-    let address = service.process()?.flags().value(LISTEN);
-    address.as_deref().unwrap_or(":9094").rsplit_once(':')?.1.parse().ok()
+    service.process()?.flags().gossip_port()
 }
 
 /// Returns the Alertmanagers of this network namespace. If a unit is attached, containers without

@@ -98,16 +98,14 @@ fn has_api_on(alertmanager: Process, port: u16) -> bool {
     flags.api_port() == Some(port) && flags.gossip_port() != Some(port)
 }
 
-/// Returns false for a wildcard listener that does not cover the address family of `own`.
+/// Returns false for a listener on `[::]` that takes only IPv6, if `own` is an IPv4 address.
 fn covers_family(listener: &Listener, own: SocketAddr) -> bool {
-    match (listener.address.is_ipv4(), own.is_ipv4()) {
-        (true, false) => false,
-        // The list of sockets does not show IPV6_V6ONLY, so test it by connecting over IPv4.
-        (false, true) if listener.is_tcp => {
-            let ipv4 = listeners::local(listener.address);
-            let connected = TcpStream::connect_timeout(&ipv4, CONNECT_TIMEOUT);
-            !connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-        }
-        _ => true,
+    if !(listener.is_tcp && listener.address.is_ipv6() && own.is_ipv4()) {
+        return true;
     }
+
+    // The list of sockets does not show IPV6_V6ONLY, so test it by connecting over IPv4.
+    let ipv4 = listeners::local(listener.address);
+    let connected = TcpStream::connect_timeout(&ipv4, CONNECT_TIMEOUT);
+    !connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }

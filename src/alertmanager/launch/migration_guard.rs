@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
 use super::wrapper::Invocation;
@@ -85,9 +85,12 @@ pub(super) fn check_settings(
 /// Checks that the gossip port is free on all addresses, where both steps listen. Alertmanager
 /// would exit otherwise. Call this only before the local Alertmanager starts.
 pub(super) fn check_port(port: u16) -> Option<Refusal> {
-    let everywhere = (Ipv4Addr::UNSPECIFIED, port);
-    let error = UdpSocket::bind(everywhere).and_then(|_| TcpListener::bind(everywhere)).err()?;
-    (error.kind() == ErrorKind::AddrInUse).then(|| {
+    let is_taken = |ip: IpAddr| {
+        let bound = UdpSocket::bind((ip, port)).and_then(|_| TcpListener::bind((ip, port)));
+        bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    };
+    // Go opens one socket for both families. Try each, because ours may cover only its own.
+    (is_taken(Ipv4Addr::UNSPECIFIED.into()) || is_taken(Ipv6Addr::UNSPECIFIED.into())).then(|| {
         Refusal::new(
             format!("another program has port {port} on one of this machine's addresses"),
             "move that listener to another port. If it is the gossip's proxy, take the quick restart",

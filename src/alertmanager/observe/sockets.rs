@@ -38,9 +38,11 @@ pub(crate) struct Socket {
     pub(crate) inode: u32,
 }
 
-/// Returns true if a socket that is bound to `bound` receives traffic for `address`.
+/// Returns true if a socket that is bound to `bound` receives traffic for `address`. `[::]` counts
+/// for both families, and `0.0.0.0` only for IPv4.
 pub(crate) fn accepts(bound: SocketAddr, address: SocketAddr) -> bool {
-    bound == address || bound.ip().is_unspecified() && bound.port() == address.port()
+    let is_wildcard = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
+    bound == address || is_wildcard && bound.port() == address.port()
 }
 
 /// All TCP listeners of a network namespace, and its UDP sockets on the gossip port.
@@ -179,6 +181,17 @@ pub(super) mod tests {
         let socket = socket.unwrap();
         let address = socket.local_addr().unwrap();
         (socket, SocketAddr::new(address.ip().to_canonical(), address.port()))
+    }
+
+    #[test]
+    fn wildcard_of_ipv4_accepts_no_ipv6() {
+        let accepted = |bound: &str| {
+            ["10.99.0.1:9094", "[fd99::1]:9094", "10.99.0.1:9095"]
+                .map(|address| accepts(bound.parse().unwrap(), address.parse().unwrap()))
+        };
+        assert_eq!(accepted("[::]:9094"), [true, true, false]);
+        assert_eq!(accepted("0.0.0.0:9094"), [true, false, false]);
+        assert_eq!(accepted("[fd99::1]:9094"), [false, true, false]);
     }
 
     #[test]

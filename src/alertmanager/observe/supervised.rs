@@ -53,7 +53,7 @@ impl Supervisor {
         };
         let members = Self::all().filter(|it| it.is_here()).filter_map(Self::member);
         let mut flags = members.filter(shows_all_flags).map(|member| member.flags());
-        flags.find(|flags| flags.value(LISTEN) == Some(gossip.to_string()))
+        flags.find(|flags| flags.listens_on(gossip))
     }
 
     pub(crate) fn process(self) -> Process {

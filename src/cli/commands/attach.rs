@@ -16,7 +16,6 @@ use super::{
     remark, rolling,
 };
 use crate::alertmanager::convergence::joined::Joined;
-use crate::alertmanager::flags::LISTEN;
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::attach::{self, Applied, Restart};
 use crate::alertmanager::install::port_holder::PortHolder;
@@ -369,15 +368,15 @@ fn check_gossip_port(
     running: Option<&Status>,
     restart: Restart,
 ) -> Result<(), Failure> {
-    let own = running.and_then(|status| member_address(status, config));
-    let own = own.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
+    let on_overlay = running.and_then(|status| member_address(status, config));
+    let own = on_overlay.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
     let member = service.alertmanager();
     let is_in_service =
         |it: Process| Some(it) == member || it.unit().as_deref() == Some(service.name());
     // Do not report another Alertmanager on this overlay address. The advice to change the gossip
     // port would not help there.
     let is_member =
-        |it: Process| is_in_service(it) || it.flags().value(LISTEN) == Some(own.to_string());
+        |it: Process| is_in_service(it) || on_overlay.is_some_and(|own| it.flags().listens_on(own));
 
     let netns = running.map_or(OverlayNetns::Own, |status| OverlayNetns::of(status, Some(config)));
     let holder = netns.inside(|| PortHolder::find(&listeners::all(), own, is_member));

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::alertmanager::launch::leave_opt_out;
-use crate::alertmanager::observe::sockets::Sockets;
+use crate::alertmanager::observe::sockets::{Sockets, accepts};
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::ToWorker;
 use crate::process::clock::monotonic;
@@ -53,8 +53,7 @@ impl ExitWatch {
         let sockets = if has_stopped { &none } else { sockets? };
 
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
-        let mut bound = sockets.udp.iter().map(|socket| socket.address.ip());
-        self.has_udp = bound.any(|ip| ip == address.ip() || ip.is_unspecified());
+        self.has_udp = sockets.udp.iter().any(|socket| accepts(socket.address, address));
 
         // Require the UDP socket to be gone too. The kernel's list of TCP listeners can skip an
         // entry while other listeners are opened or closed.

@@ -372,14 +372,15 @@ fn doctor_names_the_next_step_of_the_first_deploy() {
 
 #[test]
 fn first_deploy_keeps_the_old_flags_while_a_proxy_has_the_gossip_port() {
-    let lab = Lab::new(1);
-    let host = Host::new(&lab).without_strict();
-    let _proxy = host.machine.udp("192.0.2.1:9094").unwrap();
-    let mut member =
-        host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
-    member.wait_until_it_answers();
-    logs(member.process(), "another program has port 9094");
-    host.doctor_says("and then a quick restart, which needs lasting storage");
+    for address in ["192.0.2.1:9094", "[2001:db8::1]:9094"] {
+        let lab = Lab::new(1);
+        let host = Host::new(&lab).without_strict();
+        let _proxy = host.machine.listen(address).unwrap();
+        let mut member =
+            host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
+        logs(member.process(), "another program has port 9094");
+        host.doctor_says("and then a quick restart, which needs lasting storage");
+    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use super::interrupt::Guard;
 use super::{Environment, Failure, print_outcome, remark};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
-use crate::alertmanager::flags::{LISTEN, Migration};
+use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::port_holder::PortHolder;
 use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
 use crate::alertmanager::launch_mode::LaunchMode;
@@ -436,7 +436,7 @@ impl Member {
             // hushwire is stopped. An Alertmanager with the overlay address still counts, because
             // it gets its interface back when hushwire starts.
             None => {
-                let is_waiting = |it: &Process| it.flags().value(LISTEN) == Some(own.to_string());
+                let is_waiting = |it: &Process| it.flags().listens_on(own);
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
                 Some(Self {
                     process,
