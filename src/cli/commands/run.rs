@@ -14,7 +14,7 @@ use rustix::process::geteuid;
 use super::up::DaemonArgs;
 use super::{Environment, Failure, remark};
 use crate::alertmanager::flags::Migration;
-use crate::cli::seconds;
+use crate::cli::{environment, seconds};
 use crate::process::{LastKnownGood, supervisor};
 use crate::sys::platform::{NOT_ROOT_FIX, RUN_VARIABLE};
 use crate::sys::user::User;
@@ -131,12 +131,11 @@ impl RunArgs {
     /// Returns a subcommand with the tunnel's files and environment.
     fn tunnel_command(&self, name: &str) -> Command {
         let mut command = self.subcommand(name);
+        command.env_clear().envs(environment::of_tunnel()).env(RUN_VARIABLE, "1");
+        command.stdin(Stdio::null());
         if let Some(directory) = &self.state_directory {
             command.env("STATE_DIRECTORY", directory);
         }
-        // The notification socket belongs to Alertmanager's service, so the tunnel must not report
-        // to it.
-        command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
         command
     }
 

@@ -287,6 +287,22 @@ fn group_that_the_user_namespace_does_not_map_does_not_prevent_the_start() {
 }
 
 #[test]
+fn tunnel_gets_its_own_variables_and_none_of_alertmanager() {
+    let lab = Lab::new(1);
+    let ours = ["LOG_LEVEL=debug", "RES_OPTIONS=ndots:2", "HOSTALIASES=/run/aliases"];
+    let host = Host::new(&lab).behind(&ours).behind(&["env", "PAGER_TOKEN=made-up"]);
+    let run = host.start_script("echo token: $PAGER_TOKEN");
+    logs(&run, "token: made-up");
+
+    let parent = child(&run, "--watch");
+    for pid in [parent, children(parent)[0]] {
+        let variables = proc_file(pid, "environ");
+        assert!(ours.iter().all(|it| variables.contains(it)), "{variables}");
+        assert!(!variables.contains("PAGER_TOKEN"), "{variables}");
+    }
+}
+
+#[test]
 fn options_reach_the_launcher_and_the_tunnel() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
