@@ -33,6 +33,8 @@ use crate::text::shell;
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
 
 const SHELL: &str = "/bin/sh";
+const SCRIPT_IN_FRONT: &str = "start the wrapper itself instead of `hushwire run`, and let it end in `exec hushwire \
+    run`, with the present options, `--` and Alertmanager's binary; see \"Your own entrypoint\" in config/pod/README.md";
 
 /// One start of an Alertmanager.
 pub(crate) struct Launcher {
@@ -369,7 +371,11 @@ impl Launcher {
         let set = self.cluster_flags(membership, step);
         let mut line = format!("{news}: set {}", shell_line(&set));
         if let Some(wrapper) = &self.invocation.wrapper {
-            let advice = wrapper.advice(&self.own_line);
+            // Under `run`, a second launcher in the wrapper would leave the first one in front of it.
+            let advice = match platform::is_under_run() {
+                true => SCRIPT_IN_FRONT.to_owned(),
+                false => wrapper.advice(&self.own_line),
+            };
             let outcome = match wrapper.objection() {
                 Some(objection) => format!("{objection}, so no flag was added"),
                 None => format!("it may not pass on {}", shell_line(&set)),

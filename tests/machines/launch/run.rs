@@ -303,6 +303,29 @@ fn tunnel_gets_its_own_variables_and_none_of_alertmanager() {
 }
 
 #[test]
+fn advice_for_a_wrapper_ends_its_warning() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab);
+    let script = host.path("start.sh").display().to_string();
+    let write_script = |before: &str| {
+        fs::write(&script, format!("#!/bin/sh\nexec {before} /run/alertmanager \"$@\"\n")).unwrap();
+        fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
+    };
+    host.machine.run("install", &["/bin/echo", "/run/alertmanager"]);
+    let options = ["--user=nobody", "--wait=60", "--"];
+
+    write_script("");
+    let (_, said) = host.hushwire("run", &[&options[..], &[&script, "--log.level=info"]].concat());
+    assert!(said.contains("because a wrapper starts Alertmanager"), "{said}");
+    assert!(said.contains("let it end in `exec hushwire run`"), "{said}");
+
+    write_script(&host.words("run", &options).join(" "));
+    let output = host.machine.attempt(&script, &["--log.level=info"]);
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains("Alertmanager joins the overlay") && !log.contains("wrapper"), "{log}");
+}
+
+#[test]
 fn options_reach_the_launcher_and_the_tunnel() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
