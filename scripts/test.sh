@@ -102,6 +102,7 @@ declare -rA ROOT_ONLY=(
   [start_by_hand_names_the_service_that_owns_its_directory]='a second user id'
   [gossip_passes_firewalld_with_the_zone_of_the_package]='a second user id, for D-Bus'
   [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'
+  [daemon::disk::]='a loop device'
   [full_resend_buffer_arrives_over_a_slow_connection]='a receive buffer beyond net.core.rmem_max'
 )
 # The small suites and the unit tests that open /dev/net/tun.
@@ -112,7 +113,8 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
   node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl git:git
-  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3'
+  ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3
+  mkfs.ext4:e2fsprogs'
 # For --gate. Its scripts would install them too, but while tests run.
 readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static sudo:sudo'
 # For --all.

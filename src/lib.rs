@@ -150,11 +150,12 @@
 //! 2. `process/worker/mod.rs`, `handle_control`: passes the request on to the parent
 //! 3. `process/parent/mod.rs`, `reload`: reads the file, and starts a worker with it
 //! 4. `process/worker/mod.rs`, `start`: reads the keys, and finds its `[[peer]]` block
-//! 5. `process/parent/mod.rs`, `activate`: switches to the new configuration, or rolls back
-//! 6. `process/parent/sockets.rs`, `open`: reuses the current sockets, or opens new ones
-//! 7. `overlay/reconciler.rs`, `apply`: changes interface, routes and firewall where they differ
-//! 8. `process/parent/mod.rs`, `drain`: lets the old worker respond to the client, and stops it
-//! 9. `process/parent/active.rs`, `hand_over`: gives the new worker its sockets
+//! 5. `process/parent/mod.rs`, `on_keys_read`: lets the old worker serve until the disk responds
+//! 6. `process/parent/mod.rs`, `activate`: switches to the new configuration, or rolls back
+//! 7. `process/parent/sockets.rs`, `open`: reuses the current sockets, or opens new ones
+//! 8. `overlay/reconciler.rs`, `apply`: changes interface, routes and firewall where they differ
+//! 9. `process/parent/mod.rs`, `drain`: lets the old worker respond to the client, and stops it
+//! 10. `process/parent/active.rs`, `hand_over`: gives the new worker its sockets
 //!
 //! A first start, a crash and an upgrade take the same path from step 3 or 4 on.
 //!

@@ -208,7 +208,7 @@ impl Active {
     }
 
     /// Tells the client and the service manager that a reload has changed nothing.
-    pub(super) fn refuse_reload(&mut self, error: &Error, service: &mut Service) {
+    pub(super) fn refuse_reload(&mut self, error: &impl ToString, service: &mut Service) {
         self.send(&ToWorker::ReloadRefused(channel::errors(error)));
         self.refusal = Some(error.to_string().lines().next().unwrap_or_default().to_owned());
         service.reloaded(self.status_line());

@@ -297,6 +297,7 @@ impl Parent {
                     Some(message) => self.on_startup_message(message).await?,
                     None => self.on_startup_exit().await?,
                 },
+                () = self.outage_log.synced() => self.activate_ready_worker().await?,
                 target = self.container_watcher.next() => self.on_container_change(target),
                 Some(name) = async { Some(netns.as_mut()?.orphaned().await) } => {
                     return Err(Error::Stranded(name));
@@ -436,6 +437,17 @@ impl Parent {
         }
     }
 
+    /// Tells the client and the service manager that a reload still waits for the disk.
+    fn report_stall(&mut self) {
+        let path = self.outage_log.path().display();
+        let reason =
+            format!("the disk of {path} does not respond; the reload follows once it does");
+        warn!("{reason}");
+        if let Some(active) = &mut self.active {
+            active.refuse_reload(&reason, &mut self.service);
+        }
+    }
+
     /// Handles a message from the worker that is starting.
     async fn on_startup_message(&mut self, message: FromWorker) -> Result<(), Error> {
         match message {
@@ -454,7 +466,19 @@ impl Parent {
 
     /// Handles a starting worker that has read its keys and found its `[[peer]]` block.
     async fn on_keys_read(&mut self, block: Option<usize>) -> Result<(), Error> {
-        let Some((worker, attempt)) = self.startup.take_ready() else { return Ok(()) };
+        self.startup.set_ready(block);
+        // Replacing a worker writes to the disk, and the old worker cannot exit during a write of
+        // its own. So while the disk stalls, let that worker serve, and keep this loop running:
+        // it also feeds the service manager's watchdog.
+        if self.worker().is_some() && self.outage_log.start_sync() {
+            return Ok(());
+        }
+        self.activate_ready_worker().await
+    }
+
+    /// Activates the starting worker, if it has read its keys.
+    async fn activate_ready_worker(&mut self) -> Result<(), Error> {
+        let Some((worker, attempt, block)) = self.startup.take_ready() else { return Ok(()) };
         if let Err(error) = self.activate(worker, attempt.loaded.clone(), block).await {
             return self.on_failure(&attempt, error);
         }
@@ -724,6 +748,9 @@ impl Parent {
 
         if self.startup.tick(elapsed) {
             self.on_startup_exit().await?;
+        }
+        if self.startup.take_stall() {
+            self.report_stall();
         }
         self.startup.spawn_delayed()?;
         self.poll_files()?;

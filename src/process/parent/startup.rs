@@ -1,5 +1,4 @@
-//! Starts workers, and tracks each until it has read its keys: timeouts, retries and the restart
-//! rate.
+//! Starts workers, and tracks each until it serves: timeouts, retries and the restart rate.
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -15,7 +14,8 @@ use super::loaded_config::LoadedConfig;
 use super::service::Service;
 use crate::process::error::Error;
 
-/// Time for a new worker to read its keys. The service manager waits for 10 s.
+/// Time for a new worker to read its keys, or for the disk to respond. The service manager waits
+/// for 10 s.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a first start keeps retrying while its port or socket is in use. Including the first
 /// and last attempts, the start stays within the service manager's timeout of 10 s.
@@ -44,12 +44,22 @@ impl Attempt {
     }
 }
 
-/// A worker that is reading its keys.
+/// A worker that does not serve yet.
 struct Starting {
     worker: Child,
     attempt: Attempt,
     /// The errors that it has found in the configuration.
     refusal: Option<String>,
+    /// `None` while it reads its keys.
+    ready: Option<Ready>,
+}
+
+/// A worker that has read its keys, and waits for its sockets.
+struct Ready {
+    /// The index of this machine's `[[peer]]` block.
+    block: Option<usize>,
+    /// When the wait counts as a stall; `None` once that was reported.
+    stall_at: Option<Instant>,
 }
 
 pub(super) struct Startup {
@@ -99,7 +109,7 @@ impl Startup {
         let log_level = self.log_level.as_deref();
         let started = Child::start(&self.config_path, &attempt.loaded, &self.endpoints, log_level);
         let worker = started.map_err(|error| Error::Start("the worker", error))?;
-        self.starting = Some(Starting { worker, attempt, refusal: None });
+        self.starting = Some(Starting { worker, attempt, refusal: None, ready: None });
         Ok(())
     }
 
@@ -133,7 +143,7 @@ impl Startup {
     /// Adds `elapsed` to the time that the starting worker has taken. Returns true if it has timed
     /// out.
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
-        let Some(Starting { worker, .. }) = &mut self.starting else { return false };
+        let Some(Starting { worker, ready: None, .. }) = &mut self.starting else { return false };
         worker.tick(elapsed);
         worker.is_silent_for(START_TIMEOUT)
     }
@@ -145,14 +155,29 @@ impl Startup {
         }
     }
 
-    /// Takes the worker, which has read its keys.
-    pub(super) fn take_ready(&mut self) -> Option<(Child, Attempt)> {
-        self.starting.take().map(|starting| (starting.worker, starting.attempt))
+    /// Records that the worker has read its keys, and found this `[[peer]]` block.
+    pub(super) fn set_ready(&mut self, block: Option<usize>) {
+        if let Some(starting) = &mut self.starting {
+            let stall_at = Some(Instant::now() + START_TIMEOUT);
+            starting.ready.get_or_insert(Ready { block, stall_at });
+        }
+    }
+
+    /// Returns true, once, if a worker that is ready has waited too long.
+    pub(super) fn take_stall(&mut self) -> bool {
+        let ready = self.starting.as_mut().and_then(|starting| starting.ready.as_mut());
+        ready.is_some_and(|ready| ready.stall_at.take_if(|at| *at <= Instant::now()).is_some())
+    }
+
+    /// Takes the worker and its block, if it has read its keys.
+    pub(super) fn take_ready(&mut self) -> Option<(Child, Attempt, Option<usize>)> {
+        let starting = self.starting.take_if(|starting| starting.ready.is_some())?;
+        Some((starting.worker, starting.attempt, starting.ready?.block))
     }
 
     /// Reaps the worker, which has exited or timed out, and returns the reason.
     pub(super) async fn take_failed(&mut self) -> Option<(Error, Attempt)> {
-        let Starting { mut worker, attempt, refusal } = self.starting.take()?;
+        let Starting { mut worker, attempt, refusal, .. } = self.starting.take()?;
         let error = match refusal {
             Some(errors) => Error::Refused(errors),
             None if worker.is_silent_for(START_TIMEOUT) => Error::Silent(START_TIMEOUT),

@@ -136,7 +136,6 @@ impl Worker {
         };
         config.revoke(&revoked, Some(&mut keys));
 
-        let clock = Clock::start();
         let landlock = sandbox::confine(&Files::default()).map_err(Error::Sandbox)?;
         let seccomp = sandbox::refuse_calls().map_err(Error::Sandbox)?;
         let rights = Rights::read(landlock, seccomp);
@@ -154,6 +153,8 @@ impl Worker {
             return Ok(None);
         };
 
+        // Count the uptime from here: a reload can wait a long time for the disk.
+        let clock = Clock::start();
         let mut sockets = Descriptors(sockets.into_iter().zip(fds).collect());
         // If the interface has already been deleted, the parent sends another one.
         let tun = sockets.take(Socket::Tun).and_then(|tun| Tun::from_fd(tun).ok());

@@ -2,7 +2,7 @@
 //!
 //! - [`service`]: messages to a service manager, kept descriptors, restart, watchdog
 //! - [`lifecycle`]: shutdown, leftovers of a crash, a second hushwire, descriptors, memory
-//! - [`reload`]: `hushwire reload` for every setting of the file
+//! - [`reload`]: `hushwire reload` for every setting of the file; [`disk`]: while the disk stalls
 //! - [`fallback`]: a start with the last configuration that worked
 //! - [`sidecar`]: `up --sidecar` survives invalid files, and reloads changed ones
 //! - [`netns`]: the interface in another network namespace; [`container`]: in that of a container,
@@ -15,6 +15,7 @@
 mod accidents;
 mod conflicts;
 mod container;
+mod disk;
 pub(crate) mod fake_docker;
 mod fallback;
 mod lifecycle;

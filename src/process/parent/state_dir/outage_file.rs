@@ -1,14 +1,16 @@
 //! The file of the outage log, beside the last good configuration.
 //!
 //! The worker writes the log, but its sandbox cannot open files, so the parent opens it. The parent
-//! only records when hushwire stops or replaces the worker, and never reads the log.
+//! only writes heartbeats, and never reads the log.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::sync::oneshot;
 use tracing::info;
 
 use super::last_known_good::LastKnownGood;
@@ -20,11 +22,43 @@ pub(crate) struct OutageFile {
     path: PathBuf,
     /// `None` before the first worker.
     file: Option<File>,
+    /// Closes when the write of [`Self::start_sync`] has ended.
+    sync: Option<oneshot::Receiver<()>>,
 }
 
 impl OutageFile {
     pub(crate) fn beside(last_known_good: &LastKnownGood) -> Self {
-        Self { path: last_known_good.path().with_extension("record"), file: None }
+        Self { path: last_known_good.path().with_extension("record"), file: None, sync: None }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Writes a heartbeat through to the disk in another thread, unless one is doing that already.
+    /// Returns false if there is nothing to wait for.
+    ///
+    /// This finds out whether the disk responds, without blocking the caller.
+    pub(crate) fn start_sync(&mut self) -> bool {
+        if self.sync.is_none()
+            && let Some(Ok(file)) = self.file.as_ref().map(File::try_clone)
+        {
+            let (sender, receiver) = oneshot::channel();
+            let thread = thread::Builder::new().spawn(move || {
+                // An error is a response too.
+                let _ = heartbeat(RunState::Running).write(&file).and_then(|()| file.sync_data());
+                drop(sender);
+            });
+            self.sync = thread.is_ok().then_some(receiver);
+        }
+        self.sync.is_some()
+    }
+
+    /// Waits until the disk has responded to [`Self::start_sync`]; without such a write, forever.
+    pub(crate) async fn synced(&mut self) {
+        let Some(sync) = &mut self.sync else { return std::future::pending().await };
+        let _closed = sync.await;
+        self.sync = None;
     }
 
     /// Returns the log file for the next worker. If it cannot be created, as in a container without
@@ -58,9 +92,13 @@ impl OutageFile {
     fn write(&self, state: RunState) {
         if let Some(file) = &self.file {
             // If this fails, the worker's last heartbeat applies.
-            let _ = Heartbeat { state, at: unix_time() as u64 }.write(file);
+            let _ = heartbeat(state).write(file);
         }
     }
+}
+
+fn heartbeat(state: RunState) -> Heartbeat {
+    Heartbeat { state, at: unix_time() as u64 }
 }
 
 fn open(path: &Path) -> io::Result<File> {
