@@ -13,6 +13,7 @@ use ipnet::IpNet;
 use super::container::{self, sidecar_fix};
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
+use super::first_deploy::ROLLING_STEP;
 use super::missing_members::LocalMember;
 use super::netns::OverlayNetns;
 use super::peers::PeerResult;
@@ -189,6 +190,14 @@ impl<'a> LocalAlertmanager<'a> {
             Some(launch) => is_alone(launch),
             None => self.gossip.iter().all(|listener| self.is_in_overlay(listener)),
         }
+    }
+
+    /// Returns true if a sidecar sees what the first deploy of a live cluster leaves: a member on
+    /// all addresses, and no `strict`. It cannot see whether the launcher has `--migrate=listen`.
+    pub(super) fn may_be_first_deploy(&self) -> bool {
+        discover::is_in_sidecar()
+            && !self.config.is_strict()
+            && self.observed.gossip.is_some_and(|address| address.ip().is_unspecified())
     }
 
     /// Returns all checks. The members of the `healthy` peers must be in the cluster.
@@ -428,10 +437,11 @@ impl<'a> LocalAlertmanager<'a> {
             failure.with_fix(fix)
         } else if self.is_listening() {
             failure
-        } else if let Some(fix) = sidecar_fix() {
-            // A sidecar cannot see whether the launcher has --migrate=listen.
+        } else if self.may_be_first_deploy() {
             failure.with_fix(format!(
-                "between the two deploys of a live cluster, this is normal. Otherwise, {fix}"
+                "between the two deploys of a live cluster, this is normal: once all members have had the \
+                 first, {ROLLING_STEP}. Otherwise, {}",
+                self.launcher_fix()
             ))
         } else {
             failure.with_fix(self.launcher_fix())

@@ -47,7 +47,7 @@ pub(crate) enum Verdict {
     Skipped,
     /// An observation that proves no failure.
     Note,
-    /// Gossip works, but pages can be late, repeated or lost.
+    /// Gossip works, but pages can be late, repeated or lost; or a fault that is normal for now.
     Warning(Cause),
     Failed(Cause),
 }
@@ -105,6 +105,14 @@ impl Check {
     /// Adds another effect of the same cause to the message.
     pub(super) fn add_observation(&mut self, observation: &str) {
         self.message += &format!("; {observation}");
+    }
+
+    /// Turns a failure into a warning, and says in front of its fix when it is normal.
+    pub(super) fn excuse(&mut self, when: &str) {
+        if let Verdict::Failed(cause) = self.verdict {
+            self.verdict = Verdict::Warning(cause);
+            self.fix = self.fix.take().map(|fix| format!("{when}. Otherwise, {fix}"));
+        }
     }
 
     pub(super) fn about(self, subject: Subject) -> Self {

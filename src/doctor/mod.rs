@@ -17,6 +17,7 @@ pub(crate) mod drift;
 mod endpoints;
 pub(crate) mod facts;
 mod finding;
+mod first_deploy;
 mod gather;
 mod host;
 mod host_firewall;
@@ -114,7 +115,7 @@ pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>
         let checks = if pod.is_some() {
             check(Place::Pod)
         } else if let Some(supervisor) = Supervisor::find(path) {
-            let in_use = facts.config.as_ref().filter(|_| daemon.is_some());
+            let in_use = facts.config.as_ref().zip(facts.status.as_ref().ok());
             supervised::adapt(check(Place::Supervised), supervisor, path, in_use)
         } else if daemon.is_none()
             && let Some(failure) = supervised::in_container(path)
@@ -166,6 +167,8 @@ pub(crate) fn run_checks(
         let drops = check_kernel(status, &counters, &mut view, &mut results);
 
         let (local, mut strays) = join(alertmanager);
+        let is_first_deploy =
+            !is_pod && local.iter().flatten().any(LocalAlertmanager::may_be_first_deploy);
         let launch = if local.is_none() { alertmanager::check_launch() } else { None };
         let is_missing = !status.interface.attached
             || launch.as_ref().is_some_and(alertmanager::is_alone)
@@ -201,6 +204,9 @@ pub(crate) fn run_checks(
 
         checks.extend(of_alertmanager.into_iter().map(|check| check.about(Subject::Alertmanager)));
         checks.extend(other_ports);
+        if is_first_deploy {
+            first_deploy::excuse_others(&mut checks, status, false);
+        }
         checks
     })
 }

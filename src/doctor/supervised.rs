@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::thread::CapabilitySet;
 
 use super::finding::{Check, Subject};
-use super::storage;
+use super::{first_deploy, storage};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
@@ -15,22 +15,18 @@ use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cause::Cause;
 use crate::config::model::Config;
 use crate::config::{self, parser};
+use crate::health::status::Status;
 use crate::sys::platform::{self, NOT_ROOT_FIX};
 
 const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
-/// The steps after the first deploy, for members that can take a rolling restart and for others.
-const ROLLING_STEP: &str = "`hushwire wait --joined` must pass on each machine. Then delete \
-    --migrate=listen, on one machine at a time, two minutes apart";
-const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in config/pod/README.md: \
-    `hushwire wait --tunnels`, and then a quick restart, which needs lasting storage";
 
 /// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `path` is its
-/// configuration file, and `in_use` the configuration of the tunnel, if that runs.
+/// configuration file, and `in_use` the configuration and status of the tunnel, if that runs.
 pub(super) fn adapt(
     mut checks: Vec<Check>,
     supervisor: Supervisor,
     path: &Path,
-    in_use: Option<&Config>,
+    in_use: Option<(&Config, &Status)>,
 ) -> Vec<Check> {
     if in_use.is_none() && !supervisor.is_root() && supervisor.lacks(CapabilitySet::NET_ADMIN) {
         // The other failures, such as an unreadable key, follow from this one.
@@ -52,12 +48,18 @@ pub(super) fn adapt(
         ));
         checks.push(alone.about(Subject::Alertmanager));
     }
-    if let Some(config) = in_use {
-        suggest_publishing(&mut checks, config, supervisor.is_first_deploy());
+    if let Some((config, status)) = in_use {
+        suggest_publishing(&mut checks, config);
         // With all of root's capabilities, another check has named the program that has the port.
         let is_named = checks.iter().any(|check| check.cause() == Some(Cause::PortInUse));
-        if !is_named && let Some(failure) = check_gossip_port(supervisor, config) {
-            checks.retain(|check| !is_about_gossip_port(check, &failure));
+        if !is_named
+            && let Some(flags) = supervisor.member().map(|member| member.flags())
+            && let Some(failure) = check_gossip_port(supervisor, &flags, config)
+        {
+            checks.retain(|check| !is_about_gossip_port(check));
+            if failure.cause() == Some(Cause::Migration) {
+                first_deploy::excuse_others(&mut checks, status, first_deploy::is_proxied(&flags));
+            }
             checks.push(failure.about(Subject::Alertmanager));
         }
     }
@@ -127,15 +129,12 @@ fn is_about_absent_member(check: &Check) -> bool {
 }
 
 /// Adds an unpublished port to the possible causes, once for each peer that does not answer.
-fn suggest_publishing(checks: &mut [Check], config: &Config, is_first_deploy: bool) {
-    let mut advice = format!(
+fn suggest_publishing(checks: &mut [Check], config: &Config) {
+    let advice = format!(
         "In a container, both machines must publish the tunnel's port for UDP and TCP; here, that \
          is {}",
         config.interface.listen_port
     );
-    if is_first_deploy {
-        advice += ". A machine that has not had its first deploy has no tunnel yet";
-    }
 
     let is_unanswered = |cause: Cause| cause.is_silence() || cause == Cause::PortUnreachable;
     let mut advised = Vec::new();
@@ -149,9 +148,8 @@ fn suggest_publishing(checks: &mut [Check], config: &Config, is_first_deploy: bo
 
 /// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
 /// show that.
-fn check_gossip_port(supervisor: Supervisor, config: &Config) -> Option<Check> {
+fn check_gossip_port(supervisor: Supervisor, flags: &Flags, config: &Config) -> Option<Check> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
-    let flags = supervisor.member()?.flags();
 
     if supervisor.is_member_alone() {
         // Alertmanager's gossip port is closed, so any socket there is another listener.
@@ -161,9 +159,7 @@ fn check_gossip_port(supervisor: Supervisor, config: &Config) -> Option<Check> {
         return Some(Check::failed_here(Cause::PortInUse, &detail));
     }
     if supervisor.is_first_deploy() {
-        let message = "it has had the first deploy, so it still gossips outside the overlay";
-        let fix = after_first_deploy(&flags, config);
-        return Some(Check::diagnosed(Cause::Migration, message.to_owned(), fix));
+        return Some(first_deploy::next_step(flags, config));
     }
 
     let listens = flags.listen_address()?;
@@ -174,41 +170,12 @@ fn check_gossip_port(supervisor: Supervisor, config: &Config) -> Option<Check> {
     })
 }
 
-/// Returns the next step of a member that runs with `--migrate=listen`.
-fn after_first_deploy(flags: &Flags, config: &Config) -> String {
-    if config.is_strict() {
-        return "strict blocks that gossip: delete it from the shared file on all machines, and \
-                restart `hushwire run` here"
-            .to_owned();
-    }
-    if let Some(port) = flags.gossip_port().filter(|port| *port != config.gossip_port()) {
-        return format!(
-            "it gossips on port {port}: set `[gossip] port` to that in the shared file, allow it \
-             in [filter], and restart `hushwire run`. If a proxy has port {}, {QUICK_STEP}",
-            config.gossip_port()
-        );
-    }
-
-    // The launcher has left Alertmanager its old address if a proxy holds the port.
-    let is_proxied = flags.listen_address().is_some_and(|address| !address.ip().is_unspecified());
-    let next = if flags.has_tls() || is_proxied { QUICK_STEP } else { ROLLING_STEP };
-    format!(
-        "check that a new test alert to this member alone pages. Once all members have had the \
-         first deploy, {next}"
-    )
-}
-
-/// Returns true if `failure`, which is about Alertmanager's gossip port, explains a check.
-fn is_about_gossip_port(check: &Check, failure: &Check) -> bool {
-    use Cause::{Migration, NoAlertmanager, OpenPort, RunningAlone, StrayMember};
+/// Returns true if the failure of [`check_gossip_port`] replaces a check.
+fn is_about_gossip_port(check: &Check) -> bool {
+    use Cause::{Migration, NoAlertmanager, OpenPort, RunningAlone};
 
     check.subject == Subject::Alertmanager
-        && match check.cause() {
-            Some(Migration | NoAlertmanager | OpenPort | RunningAlone) => true,
-            // During the first deploy, all members are outside the overlay.
-            Some(StrayMember) => failure.cause() == Some(Migration),
-            _ => false,
-        }
+        && matches!(check.cause(), Some(Migration | NoAlertmanager | OpenPort | RunningAlone))
 }
 
 /// Returns a warning for each key file that Alertmanager's user can read.

@@ -396,17 +396,28 @@ fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
 }
 
 #[test]
-fn doctor_names_the_next_step_of_the_first_deploy() {
+fn first_deploy_fails_only_with_its_next_step_until_something_is_wrong() {
     let lab = Lab::new(2);
     let host = Host::new(&lab).without_strict();
     let _member =
         host.start_with(&["--migrate", "listen"], &["--cluster.advertise-address=192.0.2.1:9094"]);
-    host.doctor_says("Then delete --migrate=listen, on one machine at a time, two minutes apart");
     let said = host.doctor_says("both machines must publish the tunnel's port");
-    assert!(said.contains("first deploy has no tunnel yet") && !said.contains(" log "), "{said}");
+    assert!(said.contains("machine2 ! UDP 192.0.2.2:51820 answers with"), "{said}");
+    assert!(said.matches('✗').count() == 1 && !said.contains(" log "), "{said}");
+    assert!(said.contains("✗ it has had the first deploy"), "{said}");
+    assert_ends(host.hushwire("doctor", &[]), 1, "Then delete --migrate=listen, on one machine");
+    for check in ["--joined", "--tunnels"] {
+        assert_eq!(host.hushwire("wait", &[check, "--timeout=1"]).0, Some(1), "{check}");
+    }
+
+    // A peer that has answered has had its first deploy, so its silence is a failure.
+    let mut peer = host.start_tunnel_of_peer(&lab);
+    assert_ends(host.hushwire("wait", &["--peers=1", "--timeout=60"]), 0, "");
+    peer.terminate();
+    host.doctor_says("machine2 ✗");
 
     host.write_file(&shared_file(&format!("{GOSSIP_ONLY}strict = {NOBODY}\n"), &host.identities));
-    host.doctor_says("strict blocks that gossip: delete it");
+    host.doctor_says("✗ it gossips outside the overlay, and strict blocks that delete it");
 }
 
 #[test]
