@@ -127,11 +127,18 @@ collect_packages() {
   cp "target/packages/hushwire-$VERSION-1.$ARCH.rpm" "$run/new.rpm"
   cp target/image/hushwire "$run/"
   for name in "${chosen[@]}"; do
+    [[ $name != *_with_label ]] || collect_newer_alertmanager
     version=${old_version[$name]}
     [[ $version != - ]] || continue
     package=$(tests/boot/old-package.sh "${RELEASES[${version/last/$LAST_RELEASE}]}")
     ln -sf "$package" "$run/$version.deb"
   done
+}
+
+collect_newer_alertmanager() {
+  local binary=target/boot/unstable/usr/bin/prometheus-alertmanager
+  [[ -x $binary ]] || scripts/lib/unpack-unstable.sh target/boot/unstable prometheus-alertmanager
+  cp "$binary" "$run/newer-alertmanager"
 }
 
 run_steps() {

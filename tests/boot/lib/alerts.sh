@@ -110,6 +110,16 @@ may_repeat_pages() {
   echo "the quick restart took $((SECONDS - began)) s"
 }
 
+# may_repeat_last_page COMMAND...: runs a function that stops this machine's member, and returns before a new one has settled.
+# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets only that one repeat.
+may_repeat_last_page() {
+  local earlier
+  earlier=$(wc --lines <"$work/alerts")
+  "$@"
+  awk -v earlier="$earlier" -v host="${HOSTS[machine]}" 'NR > earlier && $2 == host { last = $0 } END { print last }' "$work/alerts" |
+    alert_names >>"$work/due"
+}
+
 # Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
 nothing_is_lost() {
   local last twice
@@ -134,8 +144,12 @@ alerts_up_to() {
 
 # A test alert is sent only once, so it resolves after five minutes. That notification is no second page.
 pages() {
-  grep --invert-match '"status":"resolved".*HushwireTest' "$work/alerts" |
-    grep --only-matching '"groupLabels":{"alertname":"[^"]*' | cut -d '"' -f 6 | sort
+  grep --invert-match '"status":"resolved".*HushwireTest' "$work/alerts" | alert_names | sort
+}
+
+# alert_names <NOTIFICATIONS
+alert_names() {
+  sed -n 's/.*"groupLabels":{"alertname":"\([^"]*\).*/\1/p'
 }
 
 # senders ALERT: prints when, and from which address, it was paged.

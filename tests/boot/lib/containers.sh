@@ -30,6 +30,7 @@ import_stock_image() {
   install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
   succeeds sh -ec 'cd /root/stock
     ln -s sh bin/sed
+    ln -s sh bin/sleep
     install -d -m 1777 tmp
     cp --parents --dereference --recursive $(ldd /usr/bin/prometheus-alertmanager | grep -o "/lib[^ ]*") /usr/share/prometheus .
     install -D /usr/bin/prometheus-alertmanager bin/alertmanager

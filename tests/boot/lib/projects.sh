@@ -111,9 +111,12 @@ start_own_project() {
 }
 
 deploy_own_project() {
+  own_compose_file | deploy
+}
+
+own_compose_file() {
   printf ' %s\n' services: '  alertmanager:' '    restart: unless-stopped' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' \
-    '    volumes:' | own_project >"$tree$COMPOSE_FILE"
-  type_in 'docker compose up --detach'
+    '    volumes:' | own_project
 }
 
 # own_project <DIFF: prints a Compose file with the lines of a diff, and the reader's image, flags and volumes.

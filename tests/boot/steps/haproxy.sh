@@ -3,6 +3,7 @@
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 readonly START_SCRIPT=/etc/alertmanager/start.sh PROXY_SOCKETS=/var/lib/haproxy/gossip PROXY_CONFIG=/etc/haproxy/haproxy.cfg
+readonly KILL_LISTENER="docker exec alertmanager pkill -KILL -f UNIX-LISTEN; test -S $PROXY_SOCKETS/from-peer-udp"
 # The port on which HAProxy accepts the other machine's streams.
 proxy_port=9443
 
@@ -74,19 +75,32 @@ containers_beside_proxy() {
   detach_proxied_containers
 }
 
+# Each old script leaves its socket behind at its last stop, as on a busy machine. So does machine2's in the rollback.
 run_behind_haproxy() {
-  edit=edit_proxied_project plan=plan_script_change before_first_deploy=$(guide_block block:run-leave)
+  edit=edit_proxied_project plan=plan_script_change old_script=waiting_script
+  before_first_deploy=$(guide_block block:run-leave)$'\n'$KILL_LISTENER
   with_proxied_containers 0.0.0.0
   start_proxied_alerts
-  move_pod_cluster
-  roll_back_pod_cluster
+  prepare_pod_machines
+  on_each first_deploy
+  use_machine 1 && restart_container 'docker compose restart alertmanager'
+  use_machine 2 && restart_container 'systemctl restart docker'
+  on_each type_pod_block block:run-joined
+  on_each rolling_deploy second
+  finish_pod_move
+
+  undo_second_deploy
+  use_machine 1 && deploy_stage old
+  use_machine 2 && edit_proxied_project old && replace_member deploy_despite_stale_socket
+  has_rolled_back
   on_each shares_new_silence
   plaintext_stayed_inside
 }
 
 # HAProxy holds the host's gossip port, and a socat that of the container.
 run_beside_proxy() {
-  edit=edit_proxies_too plan=plan_script_change next_step='then a quick restart' proxy_port=9094
+  edit=edit_proxies_too plan=plan_script_change old_script=waiting_script next_step='then a quick restart' proxy_port=9094
+  before_first_deploy=$(guide_block block:run-leave)
   script_waits=true with_proxied_containers 127.0.0.1
   start_proxied_alerts
   quick_pod_move block:quick-restart-proxied-containers
@@ -233,14 +247,41 @@ plan_script_change() {
 
 # edit_proxied_project STAGE: an editor replaces the script, so that the running shell keeps the old one.
 edit_proxied_project() {
-  local rules=
+  local marks='[+ ]'
   edit_project "$1"
-  [[ $1 == old ]] || rules="/^wait/d; /^setpriv/c $(guide_block block:run-script-change | sed -n 's/^+//p')"
-  sed "$rules" "$disk/start.sh" | install /dev/stdin "$tree$START_SCRIPT"
+  [[ $1 != old ]] || marks='[- ]'
+  script_ending_in "$marks" <"$disk/start.sh" | install /dev/stdin "$tree$START_SCRIPT"
   if [[ $1 == second ]]; then
-    sed -i '/^socat/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
+    sed -i '/socat/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
     sed -i '\#:/run/gossip#d' "$tree$COMPOSE_FILE"
   fi
+}
+
+# script_ending_in MARKS <SCRIPT: from its UNIX-LISTEN on, it gets the lines of the pod guide's diff with these marks.
+script_ending_in() {
+  sed '/UNIX-LISTEN/,$d'
+  guide_block block:run-script-change | sed -n "s/^$1//p"
+}
+
+# restart_container COMMAND
+restart_container() {
+  replace_member start_and_wait "$1"
+}
+
+start_and_wait() {
+  type_in "$1"
+  until_true 60 api /-/ready || fail "Alertmanager does not start: $(on docker logs --tail 5 alertmanager 2>&1)"
+}
+
+# The old script hangs, and Troubleshooting has the symptom and the fix.
+deploy_despite_stale_socket() {
+  type_in "$KILL_LISTENER"
+  type_failing "$(guide_block block:run-deploy)"
+  type_in 'docker ps; docker logs alertmanager'
+  said ' Up '
+  said '"/run/gossip/from-peer-udp" exists'
+  type_pod_block block:delete-stale-socket
+  type_pod_block block:run-deploy
 }
 
 edit_proxies_too() {
@@ -266,6 +307,7 @@ plaintext_stayed_inside() {
 # The reader's machines
 
 # with_proxied_containers ADDRESS: the members listen there. With $script_waits, each script waits for its children.
+# $old_script names the function that prints that script.
 with_proxied_containers() {
   selectors=([machine1]=alertmanager [machine2]=alertmanager)
   with_two_machines
@@ -287,14 +329,14 @@ prepare_proxied_container() {
   succeeds systemctl enable --now docker
   copy_program socat
   succeeds sh -ec 'mkdir -p /root/image/bin && cd /root/image
-    cp $(which sh socat pkill setpriv amtool) bin/
+    cp $(which sh sleep socat pkill setpriv amtool) bin/
     cp /usr/bin/prometheus-alertmanager bin/alertmanager
     cp --parents --dereference --recursive $(ldd bin/* | grep -o "/[^ ]*\.so[^ ]*" | sort -u) /usr/share/prometheus .
     install -d -o nobody alertmanager
     tar --create . | docker import - my-alertmanager'
 
   install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
-  guide_block block:haproxy-old-script | install /dev/stdin "$tree$START_SCRIPT"
+  "${old_script:-plain_script}" | install /dev/stdin "$tree$START_SCRIPT"
   write_proxied_project '[- ]'
   printf '%s\n' 'services: {alertmanager: {networks: {default: {ipv4_address: 172.28.0.2}}}}' \
     'networks: {default: {ipam: {config: [{subnet: 172.28.0.0/24}]}}}' >"$tree$PROJECT/compose.override.yml"
@@ -305,8 +347,16 @@ prepare_proxied_container() {
 }
 
 start_proxied_container() {
-  type_in "$(guide_block block:docker-up)"
-  until_true 60 api /-/ready || fail "Alertmanager does not start: $(on docker logs --tail 5 alertmanager 2>&1)"
+  start_and_wait "$(guide_block block:docker-up)"
+}
+
+plain_script() {
+  guide_block block:haproxy-old-script
+}
+
+# Its socat replaces no old socket, it waits for that socket, and it ends in a loop of `wait`.
+waiting_script() {
+  plain_script | script_ending_in '[- ]'
 }
 
 start_proxied_service() {

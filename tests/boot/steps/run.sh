@@ -11,6 +11,28 @@ run_live_cluster() {
   roll_back_pod_cluster
 }
 
+# Root in the container cannot see whose the gossip socket is, so `wait` must find the label by the socket's address.
+run_with_label() {
+  with_live_members start_labelled_project
+  move_pod_cluster
+  roll_back_pod_cluster
+}
+
+# Start scripts that are in the way of a stop, which has Docker's default of 10 s.
+run_stops() {
+  local line='hushwire run --user=65534 -- /bin/alertmanager "$$@"' stubborn="(trap '' TERM; exec sleep 999) &"
+  with_two_machines
+  on_each with_shipped_file run.yml
+  prepare_new_pod_machines
+  on_each type_pod_block block:run-up
+  use_machine 1
+  stops_cleanly false "$stubborn exec $line"
+  stops_cleanly true "$stubborn exec $line"
+  stops_cleanly false "trap 'kill \$\$!' TERM; $line & wait; wait \$\$! && echo the caller lives"
+  type_in 'docker compose logs'
+  said 'the caller lives'
+}
+
 # The pause exceeds the time for which a member redials a lost one.
 run_long_pause() {
   with_live_members start_own_project
@@ -276,7 +298,7 @@ first_member_fails() {
   use_machine 1
   edit_project first
   sed -i 's/^    command: --config.file/&-typo/' "$tree$COMPOSE_FILE"
-  between_pages type_failing "$(guide_block block:run-deploy)"
+  may_repeat_last_page type_failing "$(guide_block block:run-deploy)"
   pages_catch_up
   edit_project old
   type_pod_block block:run-deploy
@@ -296,8 +318,7 @@ port_is_forgotten() {
 deploy_without_port() {
   edit_project first
   sed -i '/ports:/d; /51820/d' "$tree$PROJECT/compose.override.yml"
-  type_between_pages "$(guide_block block:run-deploy)"
-  rejoins
+  replace_member type_pod_block block:run-deploy
 }
 
 # One service has a Compose file of its own, and another one was stopped by hand.
@@ -343,7 +364,7 @@ roll_out_change() {
 upgrades() {
   local pid
   install_binary
-  survives type_pod_block block:run-upgrade
+  replace_member type_pod_block block:run-upgrade
   pid=$(on "$engine" inspect --format '{{.State.Pid}}' "$(alertmanager_container)")
   on test "/proc/$pid/exe" -ef /usr/local/bin/hushwire || fail 'the container has the old binary'
 }
@@ -387,12 +408,23 @@ has_no_foreign_advice() {
 
 # saves_and_leaves STOP OTHER_STOP: with machine2 stopped too, machine1 can get a silence only from its own storage.
 saves_and_leaves() {
-  add_silence saved
+  local silence=saved$SECONDS
+  add_silence "$silence"
   type_in "$1"
   peer_has_seen_leave
   (use_machine 2 && type_in "$2")
   type_pod_block block:run-up
-  gets_silence saved
+  gets_silence "$silence"
+}
+
+# stops_cleanly INIT SCRIPT: with that value of `init` and that entrypoint. Docker's SIGKILL would give the status 137.
+stops_cleanly() {
+  sed '/stop_grace_period/d; /entrypoint:/d' config/pod/run.yml >"$tree$COMPOSE_FILE"
+  printf '%s\n' services: '  alertmanager:' "    init: $1" '    entrypoint:' '      - /bin/sh' '      - -c' '      - |' "        $2" '      - sh' \
+    >"$tree$PROJECT/compose.override.yml"
+  type_pod_block block:run-deploy
+  (use_machine 2 && type_pod_block block:run-up && counts_members 2)
+  saves_and_leaves 'time docker compose stop; docker ps --all | grep -F "Exited (0)"' 'docker compose stop'
 }
 
 forgets_machine3() {
@@ -406,6 +438,13 @@ start_forgetful_project() {
   start_docker
   printf ' %s\n' services: '  alertmanager:' '    ports: ["9093:9093", "9094:9094", "9094:9094/udp"]' '    volumes:' | own_project |
     sed 's#--storage.path=/alertmanager#--storage.path=/tmp/data#' | deploy
+}
+
+# Debian 12's Alertmanager has no labels.
+start_labelled_project() {
+  cp "$run/newer-alertmanager" "$tree/usr/bin/prometheus-alertmanager"
+  start_docker
+  own_compose_file | sed 's/--cluster.peer=/--cluster.label=paging &/' | deploy
 }
 
 start_lone_project() {

@@ -13,7 +13,7 @@ sidecar_live_cluster() {
   on_each sidecar_is_healthy
   deploys_change
 
-  undo_second_deploy
+  undo=return_to_first_deploy undo_second_deploy
   type_on_each block:sidecar-remove-unit
   edit=edit_all_but_sidecar sidecar_commands=block:sidecar-remove on_each deploy_stage old
   has_rolled_back
@@ -102,6 +102,11 @@ plan_sidecar() {
 sidecar_services() {
   sed -n '/^  launcher:$/,/^$/p; /^  hushwire:$/,/^$/p' config/pod/alertmanager-owns.yml
   echo 'volumes: {launcher: {}, hushwire: {}}'
+}
+
+# return_to_first_deploy STAGE: the guide says that the last of these deploys can repeat a page.
+return_to_first_deploy() {
+  if ((machine < ${#leaders[@]})); then rolling_deploy "$1"; else may_repeat_pages rolling_deploy "$1"; fi
 }
 
 edit_all_but_sidecar() {
