@@ -587,6 +587,12 @@ causes! {
         fix: "set `[gossip] port` to a port that is free on all machines, allow it in [filter] \
             instead of the old one, and roll the file out",
     }
+
+    // A warning: each member judges alerts and silences by its own clock.
+    ClocksDiffer = "clocks_differ", Identified, "Clock", Same {
+        message: "the clock of {machine} is {detail} {peer}'s",
+        fix: "run a time service on both, or silenced alerts can page, and firing ones can resolve and page again",
+    }
 }
 
 impl Cause {

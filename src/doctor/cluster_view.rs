@@ -47,6 +47,11 @@ impl ClusterView {
         self.machine(peer).filter(|it| it.through.is_none())?.report.as_ref()
     }
 
+    /// Returns the seconds by which a peer's clock is ahead of ours, if it has reported its time.
+    pub(super) fn clock_offset(&self, peer: &PeerStatus) -> Option<f64> {
+        self.cluster.clock_offsets.get(&self.machine(peer)?.public_key).copied()
+    }
+
     /// Returns true if anything is known to keep gossip from passing between this machine and a
     /// peer.
     pub(super) fn has_diagnosis(&self, peer: &PeerStatus) -> bool {

@@ -9,6 +9,7 @@
 //! explained already.
 
 mod alertmanager;
+mod clocks;
 mod cluster_view;
 mod conflicts;
 pub(crate) mod container;
@@ -186,7 +187,7 @@ pub(crate) fn run_checks(
         let mut diagnoses = view.checks(facts, status);
         checks.extend(take_own(&mut diagnoses, &checks));
         checks.extend(recipe.check_of_service());
-        checks.extend(by_peer(diagnoses, &results));
+        checks.extend(by_peer(diagnoses, &results, &view));
 
         // Only a peer without a failure can be expected in the cluster.
         results.retain(|result| result.is_healthy() && !view.has_diagnosis(result.peer));
@@ -269,7 +270,11 @@ fn take_own(diagnoses: &mut Vec<Check>, checks: &[Check]) -> Vec<Check> {
 }
 
 /// Returns the results and diagnoses of the other machines, grouped by their subject.
-fn by_peer(mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) -> Vec<Check> {
+fn by_peer(
+    mut diagnoses: Vec<Check>,
+    results: &[PeerResult<'_>],
+    view: &ClusterView,
+) -> Vec<Check> {
     let mut checks = Vec::new();
     for result in results {
         let subject = Subject::Peer(result.peer.label().to_owned());
@@ -277,6 +282,8 @@ fn by_peer(mut diagnoses: Vec<Check>, results: &[PeerResult<'_>]) -> Vec<Check> 
         checks.extend(result.checks().map(about_peer));
         checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
         checks.extend(result.checks_of_fallback().map(about_peer));
+        let is_healthy = result.is_healthy() && !view.has_diagnosis(result.peer);
+        checks.extend(clocks::check(view, result.peer, is_healthy).map(about_peer));
     }
 
     // The remaining diagnoses are about the paths between other machines.

@@ -128,6 +128,9 @@ pub(crate) struct ClusterState {
     /// The other machines that report an Alertmanager outside the overlay, for the log.
     #[serde(skip)]
     pub(crate) outside: Vec<String>,
+    /// The seconds by which another machine's clock is ahead of ours, by its public key.
+    #[serde(default)]
+    pub(crate) clock_offsets: BTreeMap<String, f64>,
 }
 
 impl ClusterState {

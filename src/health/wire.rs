@@ -25,6 +25,8 @@ const MAX_VERSION_LEN: usize = 32;
 /// The encoded size of a report without peers, and the size that each peer in trouble adds.
 const REPORT_LEN: usize = 120;
 const PEER_LEN: usize = 34;
+/// The size that the time adds. Versions before 0.14 do not pad their requests for it.
+pub(crate) const TIME_LEN: usize = 18;
 
 /// A request to another machine.
 ///
@@ -58,6 +60,8 @@ pub(crate) struct FullReport {
     /// True if the machine's Alertmanager has its gossip port outside the overlay. Versions before
     /// 0.8 do not report that.
     pub(crate) is_outside: bool,
+    /// The machine's Unix time, in seconds. Versions before 0.14 do not report it.
+    pub(crate) time: Option<u64>,
 }
 
 /// A [`FullReport`] on the wire.
@@ -73,6 +77,8 @@ struct WireReport {
     others: Vec<TroubledPeer>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     outside: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    time: Option<u64>,
 }
 
 /// A peer that is down or in trouble: the prefix of its key, the seconds for which it has been
@@ -102,14 +108,14 @@ pub fn max_report_len(machines: usize) -> usize {
 /// Encodes a report in at most `max_len` bytes. If not all peers fit, healthy peers are omitted
 /// first.
 pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
-    let full =
-        FullReport { report: report.clone(), symptoms: report.symptoms(), is_outside: false };
-    encode_report(&full, max_len)
+    let (report, symptoms) = (report.clone(), report.symptoms());
+    encode_report(&FullReport { report, symptoms, is_outside: false, time: None }, max_len)
 }
 
-/// Like [`write_report`], with symptoms in place of the troubles.
+/// Like [`write_report`], with symptoms in place of the troubles. The time is omitted before any
+/// peer.
 pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>> {
-    let FullReport { report, symptoms, is_outside } = full;
+    let FullReport { report, symptoms, is_outside, time } = full;
     let mut wire = WireReport {
         version: report.version.clone(),
         configuration: report.configuration,
@@ -118,6 +124,7 @@ pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>
         up: Vec::new(),
         others: Vec::new(),
         outside: *is_outside,
+        time: *time,
     };
 
     for peer in &report.peers {
@@ -137,7 +144,7 @@ pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>
         if text.len() <= max_len {
             return Some(text);
         }
-        if wire.up.pop().is_none() {
+        if wire.time.take().is_none() && wire.up.pop().is_none() {
             wire.others.pop()?;
         }
     }
@@ -184,7 +191,7 @@ pub(crate) fn decode_report(text: &[u8], machines: &[String]) -> Option<FullRepo
         configuration: wire.configuration,
         attached: wire.attached,
     };
-    Some(FullReport { report, symptoms, is_outside: wire.outside })
+    Some(FullReport { report, symptoms, is_outside: wire.outside, time: wire.time })
 }
 
 #[cfg(test)]
@@ -246,6 +253,18 @@ mod tests {
             assert_eq!(keys, left.into_iter().map(key).collect::<Vec<_>>());
         }
         assert_eq!(write_report(&mixed, 50), None);
+    }
+
+    #[test]
+    fn time_is_omitted_before_a_peer() {
+        let report = report(vec![peer(0, None, None), peer(1, Some(9.5), Some(Trouble::Silent))]);
+        let without_time = write_report(&report, 1000).unwrap();
+        let symptoms = report.symptoms();
+        let full = FullReport { report, symptoms, is_outside: false, time: Some(1_800_000_000) };
+
+        let text = encode_report(&full, without_time.len() + TIME_LEN).unwrap();
+        assert_eq!(decode_report(&text, &machines(2)).as_ref(), Some(&full));
+        assert_eq!(encode_report(&full, text.len() - 1), Some(without_time));
     }
 
     #[test]

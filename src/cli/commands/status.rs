@@ -712,7 +712,7 @@ this machine
         let mut cluster = ClusterState::from(healthy(&["first1".into(), "second".into()]));
         let report = cluster.machines[0].report.as_ref().unwrap();
         let symptoms = [("second".into(), symptom)].into();
-        let sent = FullReport { report: report.clone(), symptoms, is_outside: true };
+        let sent = FullReport { report: report.clone(), symptoms, is_outside: true, time: None };
         let received = decode_report(&encode_report(&sent, 1000).unwrap(), &["second".into()]);
         assert_eq!(received.as_ref(), Some(&sent));
         cluster.symptoms.insert("first1".into(), sent.symptoms);

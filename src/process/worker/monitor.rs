@@ -329,7 +329,7 @@ impl Monitor {
         let keys: Vec<_> = machines.iter().map(|machine| machine.public_key.clone()).collect();
         let query = Query {
             request: Request::Report,
-            max_len: wire::max_report_len(machines.len()),
+            max_len: wire::max_report_len(machines.len()) + wire::TIME_LEN,
             decode: Box::new(move |response| wire::decode_report(response, &keys)),
             reaches: |FullReport { report, .. }: &FullReport, key| {
                 let key = key.to_string();
@@ -347,21 +347,28 @@ impl Monitor {
             }
 
             let mut responses = queries.run(query).await?;
-            let mut outside = Vec::new();
+            // The reports are at most half a second old, however slow the link is: the query ignores
+            // later ones.
+            let now = unix_time();
+            let (mut outside, mut clock_offsets) = (Vec::new(), BTreeMap::new());
             for machine in &mut machines {
                 let Ok(key) = machine.public_key.parse() else { continue };
                 let Some(response) = responses.remove(&key) else { continue };
-                let FullReport { report, symptoms: observed, is_outside } = response.value;
+                let FullReport { report, symptoms: observed, is_outside, time } = response.value;
 
                 machine.through = response.relay.map(|relay| relay.to_string());
                 machine.report = Some(report);
                 symptoms.insert(machine.public_key.clone(), observed);
+                if let Some(time) = time {
+                    clock_offsets.insert(machine.public_key.clone(), time as f64 - now);
+                }
                 if is_outside {
                     outside.push(machine.label().to_owned());
                 }
             }
 
-            let cluster = ClusterState { cluster: Cluster { machines }, symptoms, outside };
+            let cluster =
+                ClusterState { cluster: Cluster { machines }, symptoms, outside, clock_offsets };
             let expires = Clock::now() + cache_time(&cluster);
             *cache = Some(CachedCluster { cluster: cluster.clone(), expires });
             Ok(cluster)
@@ -493,7 +500,8 @@ impl Monitor {
         };
 
         let is_outside = [Outside::Plaintext, Outside::CutOff].into_iter().any(|it| state.has(it));
-        Ok(FullReport { report: view, symptoms: report::symptoms(&health), is_outside })
+        let time = Some(unix_time().round() as u64);
+        Ok(FullReport { report: view, symptoms: report::symptoms(&health), is_outside, time })
     }
 }
 

@@ -55,6 +55,37 @@ upgrade_from_last_release() {
   nothing_is_lost
 }
 
+# Version 0.13 reports no time, and pads its requests for reports without one. Eight more machines of the file never answer.
+beside_0_13() {
+  local number
+  with_two_machines
+  use_machine 1 && install_package
+  use_machine 2 && succeeds dpkg --install /root/0.13.deb
+  create_shared_file "$(guide_block block:init-first)" "$(guide_block block:init-other)"
+  for number in {3..10}; do
+    printf '[[peer]]\nname = "absent%s"\npublic_key = "%s"\nallowed_ips = ["10.99.0.%s/32"]\n' \
+      "$number" "$("$hushwire" genkey | "$hushwire" pubkey)" "$number"
+  done >>"$work/hushwire.toml"
+  on_each copy_shared_file
+  on_each type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
+  on_each counts_members 2
+  on_each sees_all_that_the_other_sees
+  use_machine 1
+  until_true 60 has_finding 'clock not checked: that needs hushwire 0.14' || fail "doctor says: $(<"$work/said")"
+}
+
+# Both reports have nine peers, of which eight are silent.
+sees_all_that_the_other_sees() {
+  until_true 60 has_both_reports || fail "machine$machine lacks a part of the reports: $(<"$work/said")"
+  until_true 60 has_finding "its cluster has every healthy peer: machine$((3 - machine))" || fail "doctor says: $(<"$work/said")"
+  said '✗ absent10 has no endpoint'
+}
+
+has_both_reports() {
+  on hushwire status --json --cluster >"$work/said" &&
+    jq --exit-status '[.cluster.machines[].report | values | [.peers[].trouble] | [length, (map(values) | length)]] == [[9, 8], [9, 8]]' "$work/said"
+}
+
 # changes_version PACKAGE: follows "Upgrade hushwire" on this machine, and then passes a silence to the other.
 changes_version() {
   local before history version

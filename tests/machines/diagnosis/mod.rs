@@ -4,12 +4,14 @@
 //! - [`agreement`]: status, doctor and history name the same cause; [`cut`]: also for a link that
 //!   is cut in one direction
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
+//! - [`clocks`]: `doctor` compares the machines' clocks
 //! - [`stray`]: a member outside the overlay is detected
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
 //! - [`queries`]: all machines show the same cluster
 
 mod agreement;
+mod clocks;
 mod cut;
 mod doctor;
 mod evidence;
