@@ -49,15 +49,21 @@ pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
     }
 
     if checks.is_empty() {
-        let passed = "its routes, receivers and alerts show no cause of duplicates";
-        checks.push(Check::passed(match observed.flags {
-            Some(_) => passed.to_owned(),
-            None => format!(
-                "{passed}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}"
-            ),
-        }));
+        checks.push(Check::passed(describe_checked(observed)));
     }
     checks
+}
+
+/// Names what [`check`] has ruled out. Other causes of duplicates are beyond it.
+fn describe_checked(observed: &Observed) -> String {
+    let checked = "it has no short group_interval, failed peer, failed notification or alerts that differ by replica";
+    if observed.flags.is_none() {
+        format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
+    } else if observed.process.is_none() && observed.duration(START_DELAY).is_some() {
+        format!("{checked}; not visible here: whether its {START_DELAY} has passed")
+    } else {
+        format!("{checked}, and is in no start delay")
+    }
 }
 
 fn start_delay(observed: &Observed) -> Option<Check> {

@@ -30,7 +30,11 @@ pub(super) fn check(supervisor: Supervisor) -> Option<Check> {
                 "its storage, {shown}, not checked: run this as root"
             )));
         }
-        Some(Ok(())) => return Some(Check::passed(format!("it can write its storage, {shown}"))),
+        Some(Ok(())) => {
+            return Some(Check::passed(format!(
+                "it can write its storage, {shown}: the permissions allow it, but free space is not checked"
+            )));
+        }
         Some(Err(Errno::NOENT)) => return None,
         Some(Err(error)) => error,
     };
