@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use super::address_rule::Direction;
 use super::facts::Facts;
 use super::finding::{Check, Subject};
-use super::host_firewall::{self, Direction};
+use super::host_firewall;
 use super::settle::Daemon;
 use super::{likely, redirect};
 use crate::cause::{Cause, Rank};

@@ -3,15 +3,10 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
+use super::address_rule::{Direction, Packet, Ruleset};
 use super::facts::Facts;
+use super::netns::OverlayNetns;
 use crate::health::status::Status;
-
-/// The direction of packets on the overlay interface, as the firewall sees it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
-    In,
-    Out,
-}
 
 /// Returns advice with the rule that lets overlay traffic pass. `machine` names the peer that needs
 /// the rule, or is `None` for this machine.
@@ -30,12 +25,39 @@ pub(super) fn overlay_fix(
     let what = port.map_or(interface.clone(), |port| format!("port {port} on {interface}"));
 
     let Some(machine) = machine else {
+        if let Some(fix) = address_rule_fix(facts, status, direction) {
+            return fix;
+        }
         let Rule { place, text } = Manager::find().rule(direction, interface, port);
         return format!("allow {what} here{place}:\n{text}");
     };
     let ufw = Manager::Ufw.rule(direction, interface, port).text;
     let nftables = Manager::Nftables.rule(direction, interface, port).text;
-    format!("allow {what} on {machine}: `{ufw}`, or for nftables `{nftables}`")
+    format!(
+        "allow {what} on {machine}: `{ufw}`, or for nftables `{nftables}`. If one of its rules \
+         drops the overlay's addresses, `hushwire doctor` there quotes it"
+    )
+}
+
+/// Returns advice that quotes a rule of this machine, if one drops the overlay's addresses.
+fn address_rule_fix(facts: &Facts, status: &Status, direction: Direction) -> Option<String> {
+    let config = facts.config.as_ref()?;
+    let (own, interface) = (config.own_address()?, &status.interface.name);
+    let rules = OverlayNetns::of(status, Some(config)).inside(Ruleset::read).ok()?;
+
+    let mut peers = config.peers.iter().filter_map(|peer| config.address_of(peer));
+    let (chain, rule) = peers.find_map(|peer| {
+        let (source, destination) =
+            if direction == Direction::In { (peer, own) } else { (own, peer) };
+        let port = config.gossip_port();
+        rules.find_drop(&Packet { direction, interface, source, destination, port })
+    })?;
+    let [chain, rule] = [chain, rule].map(|text| text.replace(char::is_control, " "));
+    Some(format!(
+        "this rule in the chain {chain} drops the overlay's addresses:\n{rule}\n\
+         Exempt {interface} in that rule. If a program such as Tailscale restores the rule at each start, choose \
+         other overlay addresses instead"
+    ))
 }
 
 /// Returns the rule that lets the tunnel's datagrams leave this machine for a port.

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::address_rule::output;
 use super::finding::{Check, THIS_MACHINE};
 use super::sysctl;
 use crate::cause::{Cause, Context};
@@ -90,7 +90,7 @@ impl DropCounters {
         add(Cause::ConntrackFull, "drop in `conntrack -S`", Scope::Any, None, conntrack);
 
         let port = status.interface.listen_port.to_string();
-        for (rule, packets) in drop_rules(&ruleset()) {
+        for (rule, packets) in drop_rules(&output("nft", &["--terse", "list", "ruleset"])) {
             let names = |word: &str| rule.split([' ', ',']).any(|other| other == word);
             let is_named =
                 |peer: &&PeerStatus| peer.endpoint.is_some_and(|at| names(&at.ip().to_string()));
@@ -217,13 +217,6 @@ fn conntrack_drops(table: &str) -> u64 {
     let mut rows = table.lines().map(str::split_whitespace);
     let column = rows.next().and_then(|mut names| names.position(|it| it == "drop"));
     rows.filter_map(|mut row| u64::from_str_radix(row.nth(column?)?, 16).ok()).sum()
-}
-
-/// Returns the nftables rules, or nothing without nft(8) or the privileges.
-fn ruleset() -> String {
-    let mut nft = Command::new("nft");
-    let output = nft.args(["--terse", "list", "ruleset"]).stdin(Stdio::null()).output();
-    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
 }
 
 /// Returns the drop rules with counters in other tables: each rule's text and packet count.

@@ -8,6 +8,7 @@
 //! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is
 //! explained already.
 
+mod address_rule;
 mod alertmanager;
 mod clocks;
 mod cluster_view;

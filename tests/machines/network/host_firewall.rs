@@ -101,6 +101,35 @@ fn firewall_is_named_on_its_machine_and_on_the_peer() {
     }
 }
 
+#[test]
+fn rule_that_drops_the_overlay_addresses_is_quoted() {
+    // These are Tailscale's rules, for the range of the lab.
+    let tailscale = |tool: &str| {
+        format!(
+            "{tool} -N ts-input; {tool} -I INPUT -j ts-input
+            {tool} -A ts-input -s 10.64.0.0/10 ! -i tailscale0 -j DROP"
+        )
+    };
+    let bogons = "nft 'table inet host {
+        set bogons { type ipv4_addr; flags interval; elements = { 10.0.0.0/8, 127.0.0.0/8 }; }
+        chain input { type filter hook input priority filter; iif != lo ip saddr @bogons drop; }
+    }'";
+    for (commands, quote) in [
+        (
+            tailscale("iptables-nft").as_str(),
+            r#"iifname != "tailscale0" ip saddr 10.64.0.0/10 drop"#,
+        ),
+        (bogons, r#"iif != "lo" ip saddr @bogons drop"#),
+    ] {
+        let lab = Lab::new(2);
+        shell(lab.machine(1), commands);
+        let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        wait_for_trouble(&tunnels[0], "machine2", Some(Trouble::FirewallIn));
+        let said = tunnels[0].said("doctor");
+        assert!(said.contains(quote) && !said.contains("accept"), "{said}");
+    }
+}
+
 /// Nobody has to connect first. The firewall and the kernel are as strict as they can be.
 #[test]
 fn firewall_is_named_without_a_connection_of_a_peer() {
