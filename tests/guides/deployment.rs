@@ -224,9 +224,6 @@ fn dashboard_keeps_clusters_apart() {
         series.push(json!({"series": format!("hushwire_settings_hash{target}"), "values": "6"}));
     }
 
-    let dashboard = include_str!("../../config/prometheus/dashboard.json");
-    let dashboard = dashboard.replace("$job", "hushwire").replace("$__rate_interval", "5m");
-    let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");
     let expected = [
         ("Configurations", "sum", 1),
         ("Connections down", "sum", 3),
@@ -234,16 +231,87 @@ fn dashboard_keeps_clusters_apart() {
         ("Repairs", "count", 3),
     ];
     let checks = expected.map(|(title, aggregation, value)| {
-        let mut panels = dashboard["panels"].as_array().expect("panels").iter();
-        let panel = panels.find(|panel| panel["title"] == title).expect(title);
-        let query = panel["targets"][0]["expr"].as_str().expect("a query");
-        json!({
-            "expr": format!("{aggregation}({query})"),
-            "eval_time": "2m",
-            "exp_samples": [{"labels": "{}", "value": value}],
-        })
+        (format!("{aggregation}({})", query_of(&panel(title))), Some(value))
     });
+    test_queries(&series, &checks);
+}
 
+#[test]
+#[ignore = "needs promtool: scripts/test.sh runs it"]
+fn stat_panels_show_the_present_state() {
+    let titles = ["Connections down", "Machines without an overlay", "Configurations", "Versions"];
+    for (stopped, cut, values) in [
+        (&[][..], None, [Some(0), Some(0), Some(1), Some(3)]),
+        (&[], Some((1, 2)), [Some(1), Some(0), Some(1), Some(3)]),
+        (&[3], None, [Some(2), Some(1), Some(1), Some(2)]),
+        (&[1, 2, 3], None, [None, Some(3), None, None]),
+    ] {
+        let mut series = Vec::new();
+        for own in 1..=3 {
+            // All is well at the first scrape. A failed one ends the series of its target.
+            let mut add = |metric: &str, labels: &str, then: &str| {
+                let is_ended = stopped.contains(&own) && metric != "up";
+                let values =
+                    if is_ended { "1 stale".to_owned() } else { format!("1 {then} {then}") };
+                let name = format!("{metric}{{job='hushwire', instance='{own}', {labels}}}");
+                series.push(json!({"series": name, "values": values}));
+            };
+            add("up", "", if stopped.contains(&own) { "0" } else { "1" });
+            for metric in ["overlay_attached", "config_hash", "settings_hash"] {
+                add(&format!("hushwire_{metric}"), "", "1");
+            }
+            add("hushwire_build_info", "version='0.14.0'", "1");
+            for peer in (1..=3).filter(|peer| *peer != own) {
+                let pair = (own.min(peer), own.max(peer));
+                let is_down = stopped.contains(&peer) || cut == Some(pair);
+                let labels = format!("peer='{peer}', pair='{pair:?}'");
+                add("hushwire_pair_up", &labels, if is_down { "0" } else { "1" });
+            }
+        }
+
+        let queries = titles.map(|title| format!("sum({})", query_of(&panel(title))));
+        test_queries(&series, &Vec::from_iter(queries.into_iter().zip(values)));
+    }
+}
+
+/// Grafana shows the last value of a range however old it is, and paints "No data" in the colour
+/// of the first threshold.
+#[test]
+fn no_stat_panel_is_green_without_current_data() {
+    let stats = Vec::from_iter(panels().into_iter().filter(|panel| panel["type"] == "stat"));
+    assert!(!stats.is_empty());
+    for panel in stats {
+        assert_eq!(panel["targets"][0]["instant"], true, "{}", panel["title"]);
+        let defaults = &panel["fieldConfig"]["defaults"];
+        let color = match defaults["color"]["mode"].as_str() {
+            Some("fixed") => &defaults["color"]["fixedColor"],
+            _ => &defaults["thresholds"]["steps"][0]["color"],
+        };
+        assert!(color.as_str().is_some_and(|it| !it.contains("green")), "{}", panel["title"]);
+    }
+}
+
+fn panels() -> Vec<Value> {
+    let text = include_str!("../../config/prometheus/dashboard.json");
+    let text = text.replace("$job", "hushwire").replace("$__rate_interval", "5m");
+    let dashboard: Value = serde_json::from_str(&text).expect("JSON");
+    dashboard["panels"].as_array().expect("panels").clone()
+}
+
+fn panel(title: &str) -> Value {
+    panels().into_iter().find(|panel| panel["title"] == title).expect(title)
+}
+
+fn query_of(panel: &Value) -> &str {
+    panel["targets"][0]["expr"].as_str().expect("a query")
+}
+
+/// Checks each query's single value, or that it has none, at the third sample of the series.
+fn test_queries(series: &[Value], expected: &[(String, Option<u32>)]) {
+    let checks = Vec::from_iter(expected.iter().map(|(query, value)| {
+        let samples = Vec::from_iter(value.map(|value| json!({"labels": "{}", "value": value})));
+        json!({"expr": query, "eval_time": "2m", "exp_samples": samples})
+    }));
     let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": checks});
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, json!({"tests": [test]}).to_string()).unwrap();
