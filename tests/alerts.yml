@@ -232,6 +232,15 @@ tests:
           - labels: ALERTS{alertname="HushwireCrashlooping", alertstate="firing", severity="warning", job="hushwire", instance="machine2"}
             value: 1
 
+  - name: 15 rollouts in half an hour, each loaded by the watch and again by reload
+    interval: 1m
+    input_series:
+      - { series: 'process_start_time_seconds{job="hushwire", instance="machine1"}', values: "0+60x30 1800x30" }
+      - series: 'hushwire_config_hash{job="hushwire", instance="machine1"}'
+        values: "0 1 1 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9 10 10 11 11 12 12 13 13 14 14 15x31"
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h }
+
   - name: refused packets
     interval: 15s
     input_series:

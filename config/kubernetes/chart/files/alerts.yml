@@ -223,11 +223,12 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirefailedreload
 
       - alert: HushwireCrashlooping
-        # Each reload starts a process too, so the starts with a changed file do not count. `for` is longer than the
-        # range, so that one burst of restarts, or of reloads with a new key, does not fire either.
+        # Each reload starts a process too, and a changed file is loaded twice if hushwire watches it and `reload` follows.
+        # So two starts for each change do not count. `for` is longer than the range, so that one burst of restarts, or of
+        # reloads with a new key, does not fire either.
         expr: |
           changes(process_start_time_seconds{job="hushwire"}[15m]) > 4
-          unless changes(process_start_time_seconds{job="hushwire"}[15m]) - changes(hushwire_config_hash[15m]) <= 4
+          unless changes(process_start_time_seconds{job="hushwire"}[15m]) - 2 * changes(hushwire_config_hash[15m]) <= 3
         for: 20m
         labels:
           severity: warning
