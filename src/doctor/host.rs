@@ -177,7 +177,9 @@ pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
 
 fn check_version(status: &Status) -> Check {
     let (version, age) = (&status.version, duration(status.time - status.started));
-    let check = Check::passed(format!("hushwire {version} has run for {age}"));
+    let check = Check::passed(format!(
+        "hushwire {version} has run for {age} since its last start or reload"
+    ));
     match env!("CARGO_PKG_VERSION") {
         installed if installed == version => check,
         installed => check.with_fix(format!("this binary is {installed}: a restart applies it")),
