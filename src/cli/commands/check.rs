@@ -12,6 +12,7 @@ use clap::Args;
 use super::daemon::Daemon;
 use super::{Environment, Failure, check_report, remark};
 use crate::alertmanager::{live_cluster, strict};
+use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::{Config, Keys};
 use crate::config::strict::Strict;
@@ -173,10 +174,34 @@ fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
         return Err(Failure::Configuration(errors.join("\n")));
     }
 
-    let mut risks = Vec::from_iter(one_sided_key(&config, &for_all, environment));
-    risks.extend(one_sided_filter(&config, &for_all));
+    let mut risks = one_sided_settings(&config, &for_all, environment);
     risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
     Ok(Valid { config, keys, risks })
+}
+
+/// Prints the warnings of `check` about a file that `reload` has read. Conflicts with the machine
+/// are not among them, because the daemon reports those.
+pub(super) fn warn_of_file(config: &Config, environment: &Environment) {
+    config.warnings.iter().for_each(remark);
+
+    // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
+    let for_all =
+        config::read(&config.path).and_then(|it| parser::parse_for_all(&it, &config.path));
+    let mut warnings =
+        for_all.map(|it| one_sided_settings(config, &it, environment)).unwrap_or_default();
+    if !config.allows_gossip() {
+        let (cause, context) = (Cause::FilterBlocksGossip, Context::default());
+        warnings.push(format!("{}; {}", cause.message(context), cause.fix(context)));
+    }
+    warnings.extend(strict::scope_warning(config));
+    warnings.iter().for_each(|warning| warn(warning));
+}
+
+fn one_sided_settings(config: &Config, for_all: &Config, environment: &Environment) -> Vec<String> {
+    one_sided_key(config, for_all, environment)
+        .into_iter()
+        .chain(one_sided_filter(config, for_all))
+        .collect()
 }
 
 fn warn(warning: &str) {

@@ -27,10 +27,10 @@ use crate::text::shell;
 
 /// Reload the configuration of the running hushwire
 ///
-/// Checks the configuration, restarts the tunnel with it, and prints the result.
-/// This takes one new handshake with each peer, and no gossip is lost. A systemd
-/// service with a new key is restarted. Only root and the owner of the running
-/// hushwire may use this.
+/// Checks the configuration, restarts the tunnel with it, and prints the result
+/// and the file's warnings. This takes one new handshake with each peer, and no
+/// gossip is lost. A systemd service with a new key is restarted. Only root and
+/// the owner of the running hushwire may use this.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
@@ -74,6 +74,7 @@ pub(super) fn run(
     }
     let (config, keys) = loaded?;
     let running = running.map_err(Failure::failed)?;
+    check::warn_of_file(&config, environment);
 
     if let Some(unit) = renewed {
         writeln!(out, "{}.service restarts with the new key", unit.name)?;

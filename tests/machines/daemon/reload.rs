@@ -161,8 +161,12 @@ fn peer_reaches_an_interface_that_a_reload_has_moved_or_changed() {
         ("address = [\"10.99.0.1/24\"]", "hush0", "link show hush0"),
     ] {
         tunnels[0].write_config(&shared_file(&format!("[interface]\n{head}"), &identities));
-        let said = reload(machine, &tunnels[0].config_path());
-        assert_eq!(said, (0, format!("{name} reloaded\n"), String::new()), "{head}");
+        let (code, out, err) = reload(machine, &tunnels[0].config_path());
+        assert_eq!((code, out), (0, format!("{name} reloaded\n")), "{head}");
+        match head.starts_with("listen_port") {
+            true => assert!(err.contains("warning: endpoint: peers send to port 51820"), "{err}"),
+            false => assert_eq!(err, "", "{head}"),
+        }
         machine.ip(is_there);
         let links =
             ["", "-n am ", "-n other "].map(|place| machine.ip(&format!("{place}-o link show")));
@@ -193,7 +197,7 @@ fn refused_reload_changes_nothing() {
     // `hushwire reload` cannot check the port: the running hushwire reports that another process
     // has it.
     let _taken = machine.udp("0.0.0.0:51999").unwrap();
-    tunnels[0].write_config(&shared_file("[interface]\nlisten_port = 51999", &identities));
+    tunnels[0].write_config(&good.replace("192.0.2.1:51820", "192.0.2.1:51999"));
     let (code, out, err) = reload(machine, &path);
     assert_eq!((code, out.as_str()), (1, ""));
     assert!(err.contains("nothing was changed") && err.contains("UDP port 51999"), "{err}");
@@ -452,4 +456,27 @@ fn reload_restarts_a_service_whose_new_key_is_valid() {
     assert_eq!(asked(), "restart hushwire\n--no-block restart hushwire\n");
     machine.run("cp", &[&key, copies]);
     assert_eq!(reload(), (Some(0), "hush0 reloaded\n".to_owned()));
+}
+
+#[test]
+fn reload_prints_the_warnings_of_check_and_succeeds() {
+    let lab = Lab::new(1);
+    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &shared_file("", &identities));
+    tunnel.wait_until_attached();
+
+    // machine3's block is a copy with the old endpoint, and machine1's lacks a rule.
+    identities[2].endpoint = identities[1].endpoint.clone();
+    identities[0].extra = r#"allow = ["tcp/9094"]"#.to_owned();
+    tunnel.write_config(&shared_file("", &identities));
+    let [checked, reloaded] = ["check", "reload"].map(|command| tunnel.hushwire(command, &[]));
+    let warnings = String::from_utf8_lossy(&reloaded.stderr);
+    assert!(
+        warnings.contains("endpoint: same as") && warnings.contains("refuse gossip"),
+        "{warnings}"
+    );
+    assert_eq!(warnings, String::from_utf8_lossy(&checked.stderr));
+    assert_eq!((reloaded.status.code(), &reloaded.stdout[..]), (Some(0), &b"hush0 reloaded\n"[..]));
+    let said = tunnel.said("doctor");
+    assert!(said.contains("since its last start or reload"), "{said}");
 }
