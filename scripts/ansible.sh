@@ -12,8 +12,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
 readonly USAGE='usage: scripts/ansible.sh [--short | COMMAND...]
-  --short  only the lints, and the rolling restart and the switch of a live
-           cluster in Docker
+  --short  only the lints, the order of a rollback, and the rolling restart
+           and the switch of a live cluster in Docker
   COMMAND  runs beside the machines instead of the tests, such as
            molecule test --scenario-name services
   PACKAGE  in the environment: a Debian package, instead of a new build'
@@ -48,6 +48,7 @@ main() {
   case ${1-} in
     '')
       lint
+      test_batches
       test_scenarios default switch_docker
       test_scenarios new_cluster services
       test_scenarios new_services proxied
@@ -55,6 +56,7 @@ main() {
       ;;
     --short)
       lint
+      test_batches
       MACHINES='1 2' test_scenarios default switch_docker
       ;;
     *) with_machines command "$@" ;;
@@ -70,6 +72,30 @@ lint() (
   cp molecule/default/tasks/old.yml old-tasks.yml
   ANSIBLE_ROLES_PATH=$PWD/roles ansible-lint --offline --strict --profile production
 )
+
+# Plays rollback.yml for three local hosts, with a role that only fills the group of step 2, and compares its batches.
+test_batches() (
+  copy=$(mktemp -d)
+  trap 'rm -r "$copy"' EXIT
+  cp config/ansible/rollback.yml "$copy"
+  cd "$copy"
+  mkdir -p roles/hushwire/tasks
+  echo '[]' | tee roles/hushwire/tasks/rollback_{member,forget,end}.yml >/dev/null
+  echo '[{group_by: {key: hushwire_members}}]' >roles/hushwire/tasks/rollback_begin.yml
+  echo '[{debug: {msg: "batch={{ ansible_play_batch | length }}"}, run_once: true}]' >old-tasks.yml
+  has_batches '1 1 1' ''
+  has_batches '1 2' '' --extra-vars hushwire_quick_restart=true
+  has_batches '1 2' 'hushwire_quick_restart: true'
+)
+
+# has_batches SIZES VARIABLE [OPTION...]: with that variable in the inventory.
+has_batches() {
+  local sizes
+  echo "alertmanager: {hosts: {a: , b: , c: }, vars: {ansible_connection: local, ansible_become: false, $2}}" >inventory.yml
+  sizes=$(ANSIBLE_GATHERING=explicit ansible-playbook --inventory inventory.yml rollback.yml "${@:3}" </dev/null |
+    sed -n 's/.*"batch=\([0-9]*\)".*/\1/p' | xargs)
+  [[ $sizes == "$1" ]] || { echo "with ${*:2}, rollback.yml restarts batches of $sizes, and not of $1" >&2; return 1; }
+}
 
 # test_scenarios SCENARIO...: prints the output of each when all have ended.
 test_scenarios() {

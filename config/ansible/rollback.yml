@@ -14,7 +14,8 @@
   # Step 1 fills this group, with stopped members first. A failure ends the run before the next machine.
   hosts: hushwire_members
   # A quick restart splits the cluster until its end, so once the first member answers, all others restart at once.
-  serial: "{{ [1, '100%'] if hushwire_quick_restart | default(false) | bool else 1 }}"
+  # A play's keywords see no variables of the inventory, except through hostvars.
+  serial: "{{ [1, '100%'] if hostvars[groups.alertmanager[0]].hushwire_quick_restart | default(false) | bool else 1 }}"
   become: true
   gather_facts: false
   # Put the handlers of your old tasks here.
