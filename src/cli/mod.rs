@@ -47,7 +47,8 @@ pub const DEFAULT_CONFIG: &str = crate::config::DEFAULT_PATH;
 ///
 /// hushwire gives each Alertmanager a private address in an overlay network. Its
 /// cluster gossip crosses the network between the machines encrypted and
-/// authenticated by WireGuard. Alertmanager only has to listen on that address.
+/// authenticated by WireGuard. Alertmanager starts through the launcher, `hushwire
+/// exec`, which sets its cluster addresses and timers; `attach` and `run` add it.
 #[derive(Debug, Parser)]
 #[command(name = "hushwire", version, max_term_width = 80, after_long_help = OVERVIEW)]
 #[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]

@@ -23,15 +23,16 @@ use crate::config::model::Config;
 /// `[gossip]`. For dual-stack machines, it uses the address family that all
 /// machines share.
 ///
-/// For a new setup, use `hushwire attach` or `hushwire exec`, which also add the
-/// timers. Debian's Alertmanager gets these flags at each start if it is not
-/// attached and has no address flags of its own.
+/// With these flags alone, Alertmanager exits while the overlay address is missing.
+/// So for a new setup, use `hushwire attach` or `hushwire exec`, which start it in
+/// any case, and also add the timers. Debian's Alertmanager gets these flags at
+/// each start if it is not attached and has no address flags of its own.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
     after_long_help = "\
 Examples:
-  alertmanager $(hushwire alertmanager-flags) --config.file=...
+  hushwire alertmanager-flags
   hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
 
 Exit codes:

@@ -47,6 +47,9 @@ pub(crate) struct UpArgs {
 /// before the first process of the container runs, also after a restart. Only one
 /// container at a time can have it. Keys, sessions and the UDP port stay on the
 /// machine. Without a container there is no interface, and `status` says so.
+///
+/// Docker cannot start a container on that network while hushwire cannot run.
+/// `hushwire attach docker:NAME` has no such dependency.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,

@@ -32,7 +32,7 @@ const JOINED_INTERVAL: Duration = Duration::from_millis(500);
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Wait until the overlay is ready: for start scripts and health checks
+/// Wait until the overlay is ready: for deploy scripts and health checks
 ///
 /// Returns when the interface is up with its addresses, and the given number of
 /// peers are up. With --tunnels, it also waits until gossip can pass to all peers;
@@ -44,8 +44,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
     group = ArgGroup::new("members").multiple(true),
     verbatim_doc_comment,
     after_long_help = "\
-Example, in a start script:
-  hushwire wait --timeout 10 && exec alertmanager ...
+Examples. A start script lets the launcher wait, so Alertmanager always starts:
+  hushwire exec --wait=10 -- alertmanager ...
 On each machine, before the first member moves to the overlay:
   hushwire wait --tunnels
 Before and after a member moves to the overlay:
