@@ -536,7 +536,8 @@ causes! {
     // Warnings: what makes a complete cluster notify twice or late.
     FailedPeers = "failed_peers", Identified, "Stale member", Same {
         message: "it counts {detail} as failed, although no member is missing there",
-        fix: "this ends by itself after --cluster.reconnect-timeout: 5 minutes with the launcher's timers, else 6 hours",
+        fix: "this ends by itself: within 10 minutes with the launcher's timers, else after --cluster.reconnect-timeout, \
+            which is 6 hours by default",
     }
     NoOtherMember = "no_other_member", Identified, "Running alone", Same {
         message: "it runs alone, and lists no other member",
