@@ -1,4 +1,4 @@
-//! The reasons why packets are dropped. Each has a label for metrics, `status` and the README.
+//! The reasons why packets are dropped. Each has a label for metrics, `status` and hushwire(8).
 
 use serde::Serialize;
 
@@ -14,7 +14,7 @@ macro_rules! drop_reasons {
             /// Every reason, in display order.
             pub const ALL: &[DropReason] = &[$(DropReason::$name,)+];
 
-            /// Returns the label in metrics, `status` and the README.
+            /// Returns the label in metrics, `status` and hushwire(8).
             pub fn label(self) -> &'static str {
                 match self {
                     $(DropReason::$name => $label,)+

@@ -489,8 +489,8 @@ impl Peer {
         self.path.attempted();
         let round = self.path.rotation_len();
         self.timers.initiated(cx.now, round, cx.rng);
-        // Tell the device's owner, who may want to resolve the peer's host name again: first after
-        // about a second, and then about every 5 s.
+        // This event is for users of the library; hushwire's own worker ignores it. It follows two
+        // unanswered attempts at each endpoint, and repeats after every four more.
         if self.timers.attempts() as usize % (4 * round) == 2 * round {
             cx.events.push_back(Event::Unanswered { peer: self.public_key });
         }
