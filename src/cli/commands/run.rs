@@ -51,7 +51,7 @@ pub(crate) struct RunArgs {
     /// Alertmanager's user and group, as names or numbers; required as root
     ///
     /// In a container, Alertmanager also keeps the groups that Docker or podman has added, but not
-    /// root's own: for the group 0, write UID:0. It gets no capability, except that root keeps
+    /// root's own: use UID:0 to keep the group 0. It gets no capability, except that root keeps
     /// DAC_OVERRIDE in a container. Without root, it keeps the current user.
     #[arg(long, value_name = "USER[:GROUP]")]
     user: Option<String>,
