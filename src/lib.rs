@@ -44,6 +44,8 @@
 //!   message. It never knows a socket, a file or the clock: bytes and time are arguments.
 //! - [`cause`]: the reasons for failed gossip, with the label, rank, message and fix of each. It
 //!   never knows how a cause is detected.
+//! - [`deployment`]: how hushwire is deployed here: on a host, by `run`, as a sidecar or in a pod;
+//!   and the words of all advice that depends on that. It never knows what has failed.
 //! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never
 //!   knows WireGuard, gossip or the configuration.
 //! - [`net`]: packet formats and offloads. It never knows a peer, and does no I/O.
@@ -91,6 +93,11 @@
 //! 2. Add the family in `control/metrics/families.rs`. The suffix of its name determines its type.
 //! 3. Describe it in `../config/prometheus/README.md`, and test it in
 //!    `../tests/machines/diagnosis/metrics.rs`.
+//!
+//! # Add a kind of deployment
+//!
+//! 1. Add a variant to `Deployment` in `deployment/mod.rs`, and detect it in `cli/detect.rs`.
+//! 2. `words` in `deployment/advice.rs` then fails to compile, until each `Advice` has its words.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!
@@ -204,6 +211,7 @@ mod compat;
 pub mod config;
 pub mod container;
 pub mod control;
+mod deployment;
 pub mod doctor;
 pub mod health;
 pub mod net;

@@ -24,6 +24,7 @@ use super::observe::sockets::{self, Socket, Sockets};
 use super::strict::{self, is_outside_overlays};
 use super::systemd::record;
 use crate::config::model::Config;
+use crate::deployment::{Advice, Deployment};
 use crate::health::status::MIGRATION_PAGE;
 use crate::health::warning::{DOCKER_GUIDE, STRICT_COMES_LAST};
 use crate::overlay::{self, Users};
@@ -58,7 +59,7 @@ pub(crate) enum Exception {
 }
 
 /// How to proceed with a live cluster.
-pub(crate) enum Advice {
+pub(crate) enum NextStep {
     /// Advice for this machine's member, which is in a live cluster.
     Member(String),
     /// Advice about a container that is in a live cluster, but may belong to another team. It may
@@ -120,7 +121,7 @@ impl LiveCluster {
 impl Exception {
     /// Describes the exception, and the first step to take. `unit` is the service's name, or a
     /// placeholder, for the suggested command.
-    pub(crate) fn advice(self, unit: &str) -> String {
+    pub(crate) fn advice(self, unit: &str, deployment: &Deployment) -> String {
         let quick = quick_restart();
         match self {
             Self::Tls => format!("It gossips over TLS, so it takes {quick}"),
@@ -132,11 +133,17 @@ impl Exception {
                 "It gossips on port {port}. In your copy of the configuration, set `port = {port}` in [gossip], \
                  allow it in [filter], and roll the file out; see {MIGRATION_PAGE}"
             ),
-            Self::OneAddress(ip) => format!(
-                "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a rolling \
-                 restart instead, first run `hushwire attach {unit} --migrate listen` on each machine, two minutes \
-                 apart, or give a container's launcher that option"
-            ),
+            Self::OneAddress(ip) => {
+                let on_host = format!(
+                    "run `hushwire attach {unit} --migrate listen` on each machine, two minutes apart, or give \
+                     a container's launcher that option"
+                );
+                format!(
+                    "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a \
+                     rolling restart instead, first {}",
+                    Advice::ListenEverywhere.or(deployment, on_host)
+                )
+            }
         }
     }
 }
@@ -175,7 +182,11 @@ fn owner(address: SocketAddr) -> Option<u32> {
 /// the overlay.
 ///
 /// `fix` returns how the member of this machine gets the launcher.
-pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice> {
+pub(crate) fn next_step(
+    config: &Config,
+    deployment: &Deployment,
+    fix: impl Fn() -> String,
+) -> Option<NextStep> {
     candidates(config).into_iter().find_map(|Candidate { process, is_guess }| {
         let local = Local::of(process, config)?;
         if local.others.is_empty() || local.is_cut_off {
@@ -184,16 +195,16 @@ pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice
 
         let finding = format!("is in a live cluster with {}, outside the overlay", text::list(&local.others));
         Some(match (process.container(), local.exception) {
-            (Some((_, id)), _) if is_guess => Advice::Guess(format!(
+            (Some((_, id)), _) if is_guess => NextStep::Guess(format!(
                 "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, follow \
                  {DOCKER_GUIDE} instead"
             )),
             (_, Some(exception)) => {
-                Advice::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT")))
+                NextStep::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT", deployment)))
             }
             (_, None) => {
                 let proxies = if local.is_proxied { proxy_advice() + ". " } else { String::new() };
-                Advice::Member(format!(
+                NextStep::Member(format!(
                     "Alertmanager {finding}. Move its members one after the other, two minutes apart, each when \
                      `hushwire wait --joined` passes. {proxies}Here, {}",
                     fix()
@@ -204,25 +215,25 @@ pub(crate) fn advice(config: &Config, fix: impl Fn() -> String) -> Option<Advice
 }
 
 /// Returns a warning if `strict` is on beside a live cluster.
-pub(crate) fn warning(config: &Config) -> Option<String> {
+pub(crate) fn warning(config: &Config, deployment: &Deployment) -> Option<String> {
     if !config.is_strict() {
         return None;
     }
-    warning_among(&candidates(config), config)
+    warning_among(&candidates(config), config, deployment)
 }
 
 impl PendingWarning {
     /// Starts the check in a thread. It skips containers that are only guessed to be the member,
     /// because `strict` does not affect them.
-    pub(crate) fn start(config: &Config) -> Self {
+    pub(crate) fn start(config: &Config, deployment: &Deployment) -> Self {
         let (sender, receiver) = mpsc::channel();
         if config.is_strict() {
-            let config = config.clone();
+            let (config, deployment) = (config.clone(), deployment.clone());
             // If the thread cannot be started, the reload goes on without the warning.
             let _ = thread::Builder::new().spawn(move || {
                 let mut candidates = candidates(&config);
                 candidates.retain(|candidate| !candidate.is_guess);
-                sender.send(warning_among(&candidates, &config))
+                sender.send(warning_among(&candidates, &config, &deployment))
             });
         }
         Self(receiver)
@@ -244,8 +255,12 @@ impl PendingWarning {
     }
 }
 
-fn warning_among(candidates: &[Candidate], config: &Config) -> Option<String> {
-    let here = strict::in_own_namespace(config, discover::is_in_sidecar());
+fn warning_among(
+    candidates: &[Candidate],
+    config: &Config,
+    deployment: &Deployment,
+) -> Option<String> {
+    let here = strict::in_own_namespace(config, deployment.is_sidecar());
     let users = strict::confined_now(&here, config).map(|rules| rules.users);
     let is_named = |uid| users.as_ref().is_none_or(|users| users.contains(uid));
     let is_covered =

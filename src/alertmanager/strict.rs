@@ -8,10 +8,10 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::observe::discover;
 use super::observe::sockets::{Socket, Sockets};
 use crate::config::model::Config;
 use crate::config::strict::Strict;
+use crate::deployment::Deployment;
 use crate::overlay::{self, Confined, Users};
 use crate::sys::accounts;
 
@@ -194,8 +194,8 @@ pub(crate) fn is_outdated(address: SocketAddr) -> bool {
 }
 
 /// Returns a warning if `strict` applies to all users of a machine, or to none.
-pub(crate) fn scope_warning(config: &Config) -> Option<String> {
-    match &in_own_namespace(config, discover::is_in_sidecar()) {
+pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<String> {
+    match &in_own_namespace(config, deployment.is_sidecar()) {
         Strict::Namespace if super::systemd::is_booted() => Some(
             "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
              Alertmanager's user instead"

@@ -11,16 +11,11 @@ use tracing::Level;
 
 use super::commands::up::DaemonArgs;
 use super::commands::{self, Command, Failure};
-use super::{Cli, environment, logging};
-use crate::sys::{journal, log, platform};
+use super::{Cli, detect, environment, logging};
+use crate::sys::{journal, log};
 
 /// Runs hushwire with the arguments and the environment of this process.
 pub fn main() -> ExitCode {
-    if platform::is_under_run() {
-        // The supervisor runs /proc/self/exe, so `ps` would show `exe`. A failure is harmless.
-        let _ = rustix::thread::set_name(c"hushwire");
-    }
-
     let environment = environment::read();
     let device = &environment.device;
     let is_in_journal = journal::is_standard_error();
@@ -39,6 +34,12 @@ pub fn main() -> ExitCode {
         }
     };
 
+    let deployment = detect::deployment(cli.command.as_ref(), environment::pod());
+    if deployment.is_run() {
+        // The supervisor runs /proc/self/exe, so `ps` would show `exe`. A failure is harmless.
+        let _ = rustix::thread::set_name(c"hushwire");
+    }
+
     let daemon = cli.command.as_ref().and_then(daemon_arguments);
     let has_log = match cli.command {
         Some(_) => daemon.is_some(),
@@ -49,8 +50,8 @@ pub fn main() -> ExitCode {
         logging::start(daemon.and_then(|daemon| daemon.log_level));
     }
 
-    let (pod, mut out) = (environment::pod(), io::stdout());
-    let result = cli.run(&environment, pod.as_ref(), &mut out).and_then(|()| Ok(out.flush()?));
+    let mut out = io::stdout();
+    let result = cli.run(&environment, &deployment, &mut out).and_then(|()| Ok(out.flush()?));
 
     if has_log {
         let code = exit_code(result, logging::fatal);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::commands::{DeviceEnvironment, Environment};
 use crate::config;
-use crate::doctor::Pod;
+use crate::deployment::Pod;
 use crate::process::ServiceEnvironment;
 
 /// The variables that `hushwire run` passes to the tunnel. Any other is Alertmanager's, and may
@@ -78,7 +78,7 @@ pub(super) fn of_tunnel() -> impl Iterator<Item = (OsString, OsString)> {
 
 /// Returns the Kubernetes pod of this process, if there is one.
 pub(super) fn pod() -> Option<Pod> {
-    variable("KUBERNETES_SERVICE_HOST").map(|_| Pod { namespace: text("POD_NAMESPACE") })
+    variable("KUBERNETES_SERVICE_HOST").map(|_| Pod::own(text("POD_NAMESPACE")))
 }
 
 /// Returns the directory that replaces `$CREDENTIALS_DIRECTORY` before systemd 247, if the unit has

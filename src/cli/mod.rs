@@ -5,6 +5,7 @@
 //! the rules of the configuration, so that a command never gets an invalid one.
 
 pub mod commands;
+pub(crate) mod detect;
 mod entry;
 mod environment;
 mod help;
@@ -26,7 +27,7 @@ use ipnet::IpNet;
 use self::commands::{Environment, Failure};
 use crate::alertmanager::decoder;
 use crate::config::{ValueError, values};
-use crate::doctor::Pod;
+use crate::deployment::Deployment;
 use crate::net::ip::is_single;
 
 // Only for main.rs, which is a crate of its own.
@@ -89,7 +90,7 @@ impl Cli {
     pub(crate) fn run(
         &self,
         environment: &Environment,
-        pod: Option<&Pod>,
+        deployment: &Deployment,
         out: &mut dyn Write,
     ) -> Result<(), Failure> {
         // The launcher decodes responses without a sandbox. It has only Alertmanager's privileges,
@@ -99,7 +100,7 @@ impl Cli {
         }
 
         match (&self.command, &self.name) {
-            (Some(command), _) => command.run(environment, pod, out),
+            (Some(command), _) => command.run(environment, deployment, out),
             (None, Some(name)) => commands::run_device(name, self.foreground, environment),
             // This case does not occur: without arguments, clap prints the help instead.
             (None, None) => Ok(()),

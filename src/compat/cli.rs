@@ -12,10 +12,11 @@ use std::time::Duration;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use ipnet::IpNet;
 
+use super::doctor::Pod;
 use crate::cli::commands::{self, Environment, Failure};
-use crate::cli::{Cli, ConfigFile, LogLevel, Running};
+use crate::cli::{Cli, ConfigFile, LogLevel, Running, detect};
 use crate::config::values;
-use crate::doctor::Pod;
+use crate::deployment;
 
 /// The parsed command line.
 #[derive(Debug)]
@@ -66,7 +67,9 @@ pub fn run_line(
     pod: Option<&Pod>,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    line.into_current().run(environment, pod, out)
+    let cli = line.into_current();
+    let pod = pod.map(|pod| deployment::Pod::own(pod.namespace.clone()));
+    cli.run(environment, &detect::deployment(cli.command.as_ref(), pod), out)
 }
 
 /// Runs one subcommand to completion.
@@ -78,7 +81,8 @@ pub fn run(
     environment: &Environment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    command.into_current(None).run(environment, None, out)
+    let command = command.into_current(None);
+    command.run(environment, &detect::deployment(Some(&command), None), out)
 }
 
 #[derive(Debug, Args)]

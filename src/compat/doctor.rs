@@ -6,11 +6,19 @@ use std::path::PathBuf;
 use super::config::Config;
 use crate::config::Errors;
 use crate::control::uapi::ClientError;
-use crate::doctor::{Daemon, Finding, Place, facts, find_conflicts, run_checks};
+use crate::deployment::Deployment;
+use crate::doctor::{Daemon, Finding, facts, find_conflicts, run_checks};
 use crate::health::cluster::Cluster;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::health::warning::Warning;
+
+/// The Kubernetes pod in which this process runs.
+#[derive(Debug)]
+pub struct Pod {
+    /// `$POD_NAMESPACE`.
+    pub namespace: Option<String>,
+}
 
 /// The current state of this machine, as far as hushwire knows it.
 pub struct Facts {
@@ -56,11 +64,9 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         public_key: facts.public_key.clone(),
         conflicts: facts.conflicts.iter().map(Warning::other).collect(),
         kept: facts.kept.clone(),
+        deployment: Deployment::Unknown,
     };
-    run_checks(&current, running.as_ref(), None, Place::Unknown)
-        .into_iter()
-        .map(Finding::from)
-        .collect()
+    run_checks(&current, running.as_ref(), None).into_iter().map(Finding::from).collect()
 }
 
 /// Returns an error of the same kind and text. An I/O error cannot be cloned.

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::config::Config;
 use crate::config::{Environment, Errors, loader, model};
+use crate::deployment::Deployment;
 use crate::tunnel::{PresharedKey, PrivateKey};
 
 /// The secrets of this machine.
@@ -21,7 +22,7 @@ pub struct Keys {
 /// # Errors
 /// All errors of these files.
 pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    loader::load(path, environment).map(from_current)
+    loader::load(path, environment, &Deployment::Unknown).map(from_current)
 }
 
 /// Reads a configuration from its text, as [`load`] does, and its key files.
@@ -29,7 +30,7 @@ pub fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Er
 /// # Errors
 /// All errors of the text and the key files.
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    loader::parse(text, path, environment).map(from_current)
+    loader::parse(text, path, environment, &Deployment::Unknown).map(from_current)
 }
 
 fn from_current((config, keys): (model::Config, model::Keys)) -> (Config, Keys) {

@@ -23,7 +23,8 @@ use super::section::Section;
 use super::site::{Site, own_ordinal};
 use super::syntax::document;
 use super::{Environment, text};
-use crate::sys::{file, platform};
+use crate::deployment::{Advice, Deployment, Machine};
+use crate::sys::file;
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
 
 /// The maximum size of a key file, in bytes. A key and its newline take 45.
@@ -31,12 +32,25 @@ const SIZE_MAX: usize = 4096;
 const NEW_KEY: &str =
     "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
 
+/// What to do about a key file.
+#[derive(Clone, Copy)]
+struct Hints<'a> {
+    /// If it does not exist, or has no key.
+    missing: &'a str,
+    /// If its permissions keep hushwire out.
+    unreadable: Option<&'a str>,
+}
+
 /// Reads a configuration file and its key files.
 ///
 /// # Errors
 /// All errors of these files.
-pub(crate) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    parse(&parser::read(path)?, path, environment)
+pub(crate) fn load(
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(Config, Keys), Errors> {
+    parse(&parser::read(path)?, path, environment, deployment)
 }
 
 /// Reads a configuration from its text, as [`load`] does, and its key files.
@@ -47,13 +61,14 @@ pub(crate) fn parse(
     text: &str,
     path: &Path,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Result<(Config, Keys), Errors> {
     let shared = text::plain(text);
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
     let parsed = parser::read_document(text, &document, &report);
 
-    let read = for_this_machine(parsed, &report, environment);
+    let read = for_this_machine(parsed, &report, environment, deployment);
     if let Some(service) = &environment.service {
         service.check_configuration(&report);
     }
@@ -66,8 +81,9 @@ fn for_this_machine(
     parsed: Parsed<'_>,
     report: &Report<'_>,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Option<(Config, Keys)> {
-    let (own, keys) = read_keys(&parsed, report.path, environment)?;
+    let (own, keys) = read_keys(&parsed, report.path, environment, deployment)?;
     let Parsed { for_all, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
     let block = own.and_then(|own| blocks.get(own));
     let site = block.and_then(|block| read_site(block, &interface, report));
@@ -100,11 +116,21 @@ fn read_keys(
     Parsed { interface, key_files, blocks, .. }: &Parsed<'_>,
     configuration: &Path,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Option<(Option<usize>, Keys)> {
-    let private = find::<PrivateKey>(&key_files.private, configuration, environment);
+    let unreadable = Advice::OwnKey.words(deployment, Machine::This);
+    let hints = Hints { missing: NEW_KEY, unreadable: unreadable.as_deref() };
+    let missing = &Advice::CreatePrivateKey.or(deployment, NEW_KEY);
+
+    let private = find::<PrivateKey>(
+        &key_files.private,
+        configuration,
+        environment,
+        Hints { missing, ..hints },
+    );
     let private = interface.report("private_key_file", private);
     let common =
-        read_preshared(key_files.preshared.as_ref(), interface, configuration, environment);
+        read_preshared(key_files.preshared.as_ref(), interface, configuration, environment, hints);
 
     // Without the private key, stop before reading the blocks' preshared keys. We could not skip
     // our own block, whose key file exists only on the peers.
@@ -116,8 +142,13 @@ fn read_keys(
     let mut keys =
         Keys { private, preshared: Vec::with_capacity(blocks.len()), standby: BTreeMap::new() };
     for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
-        let of_block =
-            read_preshared(block.preshared.as_ref(), &block.section, configuration, environment);
+        let of_block = read_preshared(
+            block.preshared.as_ref(),
+            &block.section,
+            configuration,
+            environment,
+            hints,
+        );
         let Some(Preshared { first, second }) = of_block.as_ref().or(common.as_ref()) else {
             keys.preshared.push(None);
             continue;
@@ -139,8 +170,13 @@ fn read_preshared(
     section: &Section<'_>,
     configuration: &Path,
     environment: &Environment,
+    hints: Hints<'_>,
 ) -> Option<Preshared<PresharedKey>> {
-    Some(files?.load(|file| section.report(preshared::KEY, find(file, configuration, environment))))
+    Some(
+        files?.load(|file| {
+            section.report(preshared::KEY, find(file, configuration, environment, hints))
+        }),
+    )
 }
 
 /// Reports a block that has our private key in the place of a public one.
@@ -213,18 +249,19 @@ fn find<K: FromStr<Err = KeyError>>(
     file: &Path,
     configuration: &Path,
     environment: &Environment,
+    hints: Hints<'_>,
 ) -> Result<K, ValueError> {
     if let Some(path) = credentials(file, environment).find(|path| path.exists()) {
         if let Some(service) = &environment.service {
             service.check_key(file, &path)?;
         }
-        return read_key(&path);
+        return read_file(&path, hints);
     }
 
     let copied = environment.service.as_ref().and_then(|service| service.source(file));
     let path = configuration.with_file_name(copied.unwrap_or(file));
     let metadata = fs::metadata(&path).map_err(|error| {
-        let error = unreadable(&path, &error);
+        let error = unreadable(&path, &error, hints);
         let tried: Vec<_> =
             credentials(file, environment).map(|path| path.display().to_string()).collect();
         if tried.is_empty() {
@@ -244,16 +281,20 @@ fn find<K: FromStr<Err = KeyError>>(
     if let Some(service) = &environment.service {
         service.check_key(file, &path)?;
     }
-    read_key(&path)
+    read_file(&path, hints)
 }
 
 /// Reads a key file, regardless of its mode.
 pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
-    let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error))?;
+    read_file(path, Hints { missing: NEW_KEY, unreadable: None })
+}
+
+fn read_file<K: FromStr<Err = KeyError>>(path: &Path, hints: Hints<'_>) -> Result<K, ValueError> {
+    let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error, hints))?;
     let text = decode_key(text);
     let text = str::from_utf8(text.trim_ascii()).map_err(|_| KeyError::Encoding);
     text.and_then(str::parse).map_err(|error| {
-        ValueError::new(format!("{} has no valid key: {error}", path.display())).hint(NEW_KEY)
+        ValueError::new(format!("{} has no valid key: {error}", path.display())).hint(hints.missing)
     })
 }
 
@@ -275,16 +316,13 @@ pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     text
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> ValueError {
-    match error.kind() {
-        io::ErrorKind::NotFound => {
-            ValueError::new(format!("{} does not exist", path.display())).hint(NEW_KEY)
+fn unreadable(path: &Path, error: &io::Error, hints: Hints<'_>) -> ValueError {
+    let cannot_read = ValueError::new(format!("{} cannot be read: {error}", path.display()));
+    match (error.kind(), hints.unreadable) {
+        (io::ErrorKind::NotFound, _) => {
+            ValueError::new(format!("{} does not exist", path.display())).hint(hints.missing)
         }
-        // The worker has dropped root's capability to read the files of other users.
-        io::ErrorKind::PermissionDenied if platform::is_under_run() => {
-            ValueError::new(format!("{} cannot be read: {error}", path.display()))
-                .hint("the key must belong to root, and `hushwire run` must start as root")
-        }
-        _ => ValueError::new(format!("{} cannot be read: {error}", path.display())),
+        (io::ErrorKind::PermissionDenied, Some(hint)) => cannot_read.hint(hint),
+        _ => cannot_read,
     }
 }

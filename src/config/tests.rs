@@ -8,6 +8,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::*;
+use crate::deployment::Deployment;
 use crate::tunnel::{Gossip, KEY_LEN, PresharedKey, PrivateKey};
 
 /// The directory of machine 1 with its keys.
@@ -204,9 +205,14 @@ fn list_of_preshared_keys_has_a_standby_key() {
         let text = format!("[interface]\npreshared_key_file = {value}\n")
             + &block(1, "allowed_ips = [\"10.99.0.1\"]")
             + &format!("[[peer]]\npublic_key = {public_key}\nallowed_ips = [\"10.99.0.2\"]");
-        loader::parse(&text, &directory.path("t.toml"), &Environment::default())
-            .map(|(_, keys)| (keys.preshared[0].clone(), keys.standby.get(&peer).cloned()))
-            .map_err(|errors| errors.to_string())
+        loader::parse(
+            &text,
+            &directory.path("t.toml"),
+            &Environment::default(),
+            &Deployment::Unknown,
+        )
+        .map(|(_, keys)| (keys.preshared[0].clone(), keys.standby.get(&peer).cloned()))
+        .map_err(|errors| errors.to_string())
     };
     let one = format!("'{peer}'");
     assert_eq!(load("['1.psk']", &one), Ok((Some(psk(1)), None)));

@@ -10,7 +10,6 @@ use std::{fs, io};
 
 use ipnet::IpNet;
 
-use super::container::{self, sidecar_fix};
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::first_deploy::ROLLING_STEP;
@@ -19,13 +18,13 @@ use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
-use super::{latency, paging, parallel, timers};
+use super::{container, latency, launcher, paging, parallel, timers};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::install::port_holder::{self, PortHolder};
 use crate::alertmanager::launch_mode::LaunchMode;
-use crate::alertmanager::live_cluster::{self, Advice};
+use crate::alertmanager::live_cluster::{self, NextStep};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::observe::listeners::{self, Listener};
@@ -35,7 +34,8 @@ use crate::alertmanager::systemd::record;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
-use crate::health::status::Status;
+use crate::deployment::Deployment;
+use crate::health::status::{InterfaceStatus, Status};
 use crate::{overlay, text};
 
 /// The time that an Alertmanager which has just started gets to open its API.
@@ -46,6 +46,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The state of Alertmanager, as far as this machine can see it.
 pub(super) struct LocalAlertmanager<'a> {
     config: &'a Config,
+    deployment: &'a Deployment,
+    interface: &'a InterfaceStatus,
+    netns: &'a OverlayNetns,
     /// The overlay addresses of this machine.
     overlay: Vec<IpAddr>,
     /// The address on which Alertmanager must listen for gossip.
@@ -66,7 +69,7 @@ pub(super) struct LocalAlertmanager<'a> {
     launch: Option<Check>,
     /// Another program that has its gossip port.
     holder: Option<PortHolder>,
-    /// Advice on adding the launcher, if Alertmanager runs in a container.
+    /// Advice on adding the launcher, if a host runs Alertmanager in a container.
     container_fix: Option<String>,
 }
 
@@ -84,7 +87,7 @@ struct Inside {
 
 impl Inside {
     /// Observes the member that must listen on `own`. Call this in the interface's namespace.
-    fn observe(interface: &str, overlay: &[IpAddr], own: SocketAddr) -> Self {
+    fn observe(facts: &Facts, overlay: &[IpAddr], own: SocketAddr) -> Self {
         let mut observed = Observed::at(overlay, own.port());
         let is_in_overlay = |listener: &Listener| overlay.contains(&listener.address.ip());
         if observed.api.is_err() && observed.listeners.iter().any(is_in_overlay) {
@@ -111,10 +114,11 @@ impl Inside {
 
         // If Alertmanager is in another container, we cannot see its flags. Use the label that the
         // daemon has seen in its gossip.
-        let label = observed.label().or_else(|| fetch_label(interface)).unwrap_or_default();
+        let label = observed.label().or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
         let listed = observed.members(&label);
 
-        Self { observed, listeners, outdated, label, listed, launch: check_launch(), holder }
+        let launch = check_launch(&facts.deployment);
+        Self { observed, listeners, outdated, label, listed, launch, holder }
     }
 }
 
@@ -126,8 +130,8 @@ impl<'a> LocalAlertmanager<'a> {
     /// This process may not enter the namespace of the interface.
     pub(super) fn inspect(
         facts: &'a Facts,
-        status: &Status,
-        netns: &OverlayNetns,
+        status: &'a Status,
+        netns: &'a OverlayNetns,
     ) -> Option<io::Result<Self>> {
         if status.configuration.is_none() || !status.interface.attached {
             return None;
@@ -137,7 +141,7 @@ impl<'a> LocalAlertmanager<'a> {
         let overlay: Vec<_> = status.interface.address.iter().map(IpNet::addr).collect();
 
         let Inside { observed, listeners: mut gossip, outdated, label, listed, launch, holder } =
-            match netns.inside(|| Inside::observe(&facts.interface, &overlay, own)) {
+            match netns.inside(|| Inside::observe(facts, &overlay, own)) {
                 Ok(inside) => inside,
                 Err(error) => return Some(Err(error)),
             };
@@ -157,8 +161,12 @@ impl<'a> LocalAlertmanager<'a> {
             remove_unrelated_programs(&mut gossip, own.port());
         }
 
+        let (deployment, interface) = (&facts.deployment, &status.interface);
         Some(Ok(Self {
             config,
+            deployment,
+            interface,
+            netns,
             overlay,
             own,
             gossip,
@@ -168,7 +176,10 @@ impl<'a> LocalAlertmanager<'a> {
             listed,
             launch,
             holder,
-            container_fix: container::launcher_fix(&status.interface, netns),
+            container_fix: deployment
+                .is_host()
+                .then(|| container::launcher_fix(interface, netns))
+                .flatten(),
         }))
     }
 
@@ -195,7 +206,7 @@ impl<'a> LocalAlertmanager<'a> {
     /// Returns true if a sidecar sees what the first deploy of a live cluster leaves: a member on
     /// all addresses, and no `strict`. It cannot see whether the launcher has `--migrate=listen`.
     pub(super) fn may_be_first_deploy(&self) -> bool {
-        discover::is_in_sidecar()
+        *self.deployment == Deployment::Sidecar
             && !self.config.is_strict()
             && self.observed.gossip.is_some_and(|address| address.ip().is_unspecified())
     }
@@ -211,7 +222,6 @@ impl<'a> LocalAlertmanager<'a> {
         healthy: &[PeerResult<'_>],
         strays: &mut Vec<Stray>,
         recipe: &Recipe,
-        is_pod: bool,
     ) -> Vec<Check> {
         let mut checks = Vec::new();
         if let Some(holder) = self.holder.as_ref().filter(|it| !self.carries_live_cluster(it)) {
@@ -221,7 +231,7 @@ impl<'a> LocalAlertmanager<'a> {
         }
 
         if self.is_listening() {
-            checks = self.check_listening(facts, netns, healthy, strays, recipe, is_pod);
+            checks = self.check_listening(facts, netns, healthy, strays, recipe);
             if let Some(failure) = checks.iter_mut().find(|check| check.is_failure()) {
                 self.absorb_own_stray(failure, facts, netns, strays);
             }
@@ -243,7 +253,10 @@ impl<'a> LocalAlertmanager<'a> {
     /// Returns true if the holder of the port is a proxy of a cluster that has yet to move.
     fn carries_live_cluster(&self, holder: &PortHolder) -> bool {
         holder.is_proxy()
-            && matches!(live_cluster::advice(self.config, String::new), Some(Advice::Member(_)))
+            && matches!(
+                live_cluster::next_step(self.config, self.deployment, String::new),
+                Some(NextStep::Member(_))
+            )
     }
 
     /// Returns the failure for an Alertmanager that does not listen on the overlay.
@@ -258,11 +271,12 @@ impl<'a> LocalAlertmanager<'a> {
             Some(launch) => launch.clone(),
             None => {
                 let port = self.check_port(recipe);
-                match live_cluster::advice(self.config, || self.launcher_fix()) {
-                    Some(Advice::Member(next_step)) => {
+                match live_cluster::next_step(self.config, self.deployment, || self.launcher_fix())
+                {
+                    Some(NextStep::Member(next_step)) => {
                         return self.absorb_live_strays(port, strays).with_fix(next_step);
                     }
-                    Some(Advice::Guess(guess)) => port.with_further_advice(&guess),
+                    Some(NextStep::Guess(guess)) => port.with_further_advice(&guess),
                     None => port,
                 }
             }
@@ -318,7 +332,6 @@ impl<'a> LocalAlertmanager<'a> {
         healthy: &[PeerResult<'_>],
         strays: &[Stray],
         recipe: &Recipe,
-        is_pod: bool,
     ) -> Vec<Check> {
         // The kernel accepts connections for a frozen process, so its peers may see nothing wrong
         // yet.
@@ -332,8 +345,8 @@ impl<'a> LocalAlertmanager<'a> {
         if let Some(flags) = flags
             && process.is_some_and(|process| process.is_alertmanager())
         {
-            let is_container = is_pod || self.container_fix.is_some();
-            checks.extend(timers::check(flags, self.own, netns, is_container));
+            let is_container = self.container_fix.is_some();
+            checks.extend(timers::check(flags, self.own, netns, self.deployment, is_container));
         }
 
         match self.advertised() {
@@ -448,11 +461,9 @@ impl<'a> LocalAlertmanager<'a> {
         }
     }
 
-    /// Returns how to give Alertmanager the flags of the overlay. Adding them by hand would fail on
-    /// a repeated flag.
     fn launcher_fix(&self) -> String {
-        let fix = self.container_fix.clone().or_else(sidecar_fix).or_else(attach::explain);
-        fix.unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned())
+        let fix = launcher::fix(self.deployment, self.interface, self.netns);
+        fix.unwrap_or_else(|| launcher::GENERAL_FIX.to_owned())
     }
 
     fn check_members(
@@ -531,7 +542,7 @@ impl<'a> LocalAlertmanager<'a> {
 
 /// Returns a failure if the launcher runs an Alertmanager of this network namespace alone, or in a
 /// migration.
-pub(super) fn check_launch() -> Option<Check> {
+pub(super) fn check_launch(deployment: &Deployment) -> Option<Check> {
     // Search the containers too, unless the member is known to be in this namespace. The launcher
     // may have refused a step precisely because its container is not on the overlay's network.
     let mut ours = live_cluster::processes();
@@ -549,7 +560,7 @@ pub(super) fn check_launch() -> Option<Check> {
             continue;
         }
         match process.launch_mode() {
-            Some(LaunchMode::Alone) => return Some(running_alone(process)),
+            Some(LaunchMode::Alone) => return Some(running_alone(process, deployment)),
             Some(LaunchMode::Migrating(step)) => {
                 return Some(Check::failed_here(Cause::Migration, step.name()));
             }
@@ -566,10 +577,13 @@ pub(super) fn is_alone(launch: &Check) -> bool {
 
 /// Returns the failure for an Alertmanager that runs alone. Unless a launcher is its parent,
 /// nothing will restart it.
-fn running_alone(process: Process) -> Check {
+fn running_alone(process: Process, deployment: &Deployment) -> Check {
     let failure = Check::failed_here(Cause::RunningAlone, "");
     let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
-    if !is_supervised && let Some(fix) = attach::explain() {
+    if deployment.is_host()
+        && !is_supervised
+        && let Some(fix) = attach::explain()
+    {
         return failure.with_fix(fix);
     }
     failure

@@ -25,7 +25,7 @@ use crate::text::shell;
 const NETWORK: &str = "gossip";
 
 /// Returns how to put the member on the overlay; `None` unless it runs in a container, or should.
-pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) -> Option<String> {
+pub(super) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) -> Option<String> {
     let beside_interface =
         || Vec::from_iter(discover::alertmanagers().filter(Process::is_in_this_namespace));
     // If the namespace cannot be entered, no process is found, and the advice is generic.
@@ -43,20 +43,10 @@ pub(crate) fn launcher_fix(interface: &InterfaceStatus, netns: &OverlayNetns) ->
     is_in_container.then(|| fix_in_container(interface, &processes))
 }
 
-/// Returns how to put the member on the overlay, if this command runs in a sidecar, which sees
-/// neither Alertmanager's process nor the host.
-pub(super) fn sidecar_fix() -> Option<String> {
-    discover::is_in_sidecar().then(|| {
-        "Alertmanager's container must start through `hushwire exec`, which logs what it did; see \
-         config/pod/sidecar/README.md"
-            .to_owned()
-    })
-}
-
 /// Returns the fix for a container that runs these Alertmanagers, if any.
 fn fix_in_container(interface: &InterfaceStatus, processes: &[Process]) -> String {
-    if let Some(advice) = processes.iter().find_map(Process::wrapper_advice) {
-        return format!("the launcher's flags have not reached Alertmanager, so {advice}");
+    if let Some(fix) = attach::explain_wrapper(processes) {
+        return fix;
     }
 
     if processes.iter().any(|process| process.launch_mode().is_none()) {

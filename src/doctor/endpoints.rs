@@ -9,6 +9,7 @@ use super::facts::Facts;
 use super::finding::{Check, Subject, THIS_MACHINE};
 use super::{host_firewall, likely, parallel};
 use crate::cause::{Cause, Context};
+use crate::deployment::Deployment;
 use crate::health::status::PeerStatus;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,14 +26,13 @@ pub(super) fn check_silent(
     facts: &Facts,
     peer: &PeerStatus,
     is_running: bool,
-    is_pod: bool,
 ) -> Vec<Option<Check>> {
     if peer.udp_endpoints().next().is_none() {
         let is_absent = peer.configured_endpoints.is_empty() && !is_running;
         return vec![is_absent.then(|| silence(facts, Cause::NeverConnected, peer, ""))];
     }
     parallel::map(peer.udp_endpoints(), |endpoint| {
-        check_silent_endpoint(facts, peer, endpoint, is_running, is_pod)
+        check_silent_endpoint(facts, peer, endpoint, is_running)
     })
 }
 
@@ -118,7 +118,6 @@ fn check_silent_endpoint(
     peer: &PeerStatus,
     configured: &str,
     is_running: bool,
-    is_pod: bool,
 ) -> Option<Check> {
     let addresses = match resolve(configured) {
         Ok(addresses) => addresses,
@@ -127,7 +126,8 @@ fn check_silent_endpoint(
 
     // Decide whether the address in use should match the configured endpoint. In Kubernetes it does
     // not, because datagrams come from the peer's pod or, by source NAT, from a node.
-    let must_match = !is_pod && peer.udp_endpoints().nth(1).is_none();
+    let must_match =
+        !matches!(facts.deployment, Deployment::Pod(_)) && peer.udp_endpoints().nth(1).is_none();
     let is_name = configured.parse::<SocketAddr>().is_err();
     let endpoint = match (peer.endpoint, addresses.first()) {
         (Some(used), Some(now)) if must_match && is_name && !addresses.contains(&used) => {

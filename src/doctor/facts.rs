@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use crate::config::model::Config;
 use crate::config::{Errors, Peer};
 use crate::control::uapi::ClientError;
+use crate::deployment::Deployment;
 use crate::health::cluster::Cluster;
 use crate::health::status::{PeerStatus, Status};
 use crate::health::warning::Warning;
@@ -28,6 +29,7 @@ pub(crate) struct Facts {
     pub(crate) conflicts: Vec<Warning>,
     /// The path of the last good configuration.
     pub(crate) kept: PathBuf,
+    pub(crate) deployment: Deployment,
 }
 
 impl Facts {

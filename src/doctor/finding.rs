@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::cause::{Cause, Context};
+use crate::deployment::{Advice, Deployment, Machine};
 
 /// The name of this machine in headings and messages.
 pub(super) const THIS_MACHINE: &str = "this machine";
@@ -58,13 +59,16 @@ pub(crate) struct Check {
     pub(super) subject: Subject,
     pub(super) verdict: Verdict,
     pub(super) message: String,
+    /// The general fix, until [`Self::advise`] has replaced it.
     pub(super) fix: Option<String>,
+    /// The kind of that fix, if another deployment may need other words.
+    pub(super) advice: Option<Advice<'static>>,
 }
 
 impl Check {
     pub(super) fn passed(message: impl Into<String>) -> Self {
         let (subject, verdict) = (Subject::ThisMachine, Verdict::Passed);
-        Self { subject, verdict, message: message.into(), fix: None }
+        Self { subject, verdict, message: message.into(), fix: None, advice: None }
     }
 
     pub(super) fn skipped(message: impl Into<String>) -> Self {
@@ -89,12 +93,27 @@ impl Check {
     }
 
     pub(super) fn diagnosed(cause: Cause, message: String, fix: String) -> Self {
-        Self { verdict: Verdict::Failed(cause), fix: Some(fix), ..Self::passed(message) }
+        let (verdict, advice) = (Verdict::Failed(cause), cause.advice());
+        Self { verdict, fix: Some(fix), advice, ..Self::passed(message) }
     }
 
     /// Replaces the general fix with one for this machine, or adds advice to a check that passed.
     pub(super) fn with_fix(self, fix: impl Into<String>) -> Self {
         Self { fix: Some(fix.into()), ..self }
+    }
+
+    /// Keeps the present fix, which fits the deployment already.
+    pub(super) fn keep_fix(self) -> Self {
+        Self { advice: None, ..self }
+    }
+
+    /// Replaces the general fix with the deployment's words, if it has any.
+    pub(super) fn advise(&mut self, deployment: &Deployment) {
+        let machine =
+            if self.subject.is_on_this_machine() { Machine::This } else { Machine::Other };
+        if let Some(words) = self.advice.take().and_then(|it| it.words(deployment, machine)) {
+            self.fix = Some(words);
+        }
     }
 
     /// Adds a line below the fix, if there is one.

@@ -8,6 +8,7 @@ use super::{drift, find_conflicts};
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Errors, parser};
 use crate::control::uapi::ClientError;
+use crate::deployment::Deployment;
 use crate::health::warning::Warning;
 use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
@@ -21,6 +22,7 @@ pub(crate) struct Sources<'a> {
     /// The configuration file, unless the running hushwire names another one.
     pub(crate) path: &'a Path,
     pub(crate) state_directory: Option<&'a Path>,
+    pub(crate) deployment: &'a Deployment,
     /// Returns the command that starts hushwire with a file.
     pub(crate) start_command: fn(&Path) -> String,
     /// Reads a file and its keys, as the service would.
@@ -78,6 +80,7 @@ impl Sources<'_> {
         let facts = Facts {
             interface: self.interface.to_owned(),
             kept: last_good.path().to_owned(),
+            deployment: self.deployment.clone(),
             errors,
             config,
             public_key,

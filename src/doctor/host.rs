@@ -6,21 +6,22 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use super::container;
 use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::recipe::Recipe;
-use super::{container, sysctl};
 use crate::cause::{Cause, Context};
 use crate::config::model::Keys;
 use crate::config::{Errors, Interface};
 use crate::control::uapi::{ClientError, fetch_preshared_keys};
+use crate::deployment::platform::Platform;
+use crate::deployment::{Advice, Deployment};
 use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
 use crate::health::warning::{Kind, Warning};
 use crate::overlay;
 use crate::process::unit::{self, Unit};
-use crate::sys::platform::Platform;
 use crate::text::wrap::duration;
 
 /// The smallest backward step of the clock that is reported. The margin allows for the time that
@@ -119,7 +120,7 @@ pub(super) fn check_system(facts: &Facts, status: &Status) -> Vec<Check> {
     }
     if let Some(config) = &facts.config {
         for setting in missing_forwarding(&config.interface) {
-            let fix = sysctl::advice(&format!("{setting}=1"));
+            let fix = sysctl_fix(&format!("{setting}=1"), &facts.deployment);
             checks.push(Check::failed_here(Cause::NoForwarding, setting).with_fix(fix));
         }
     }
@@ -173,6 +174,12 @@ pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
         }
     }
     missing
+}
+
+/// Returns how to apply a setting such as `net.ipv4.ip_forward=1`, which each container has its own
+/// copy of.
+pub(crate) fn sysctl_fix(setting: &str, deployment: &Deployment) -> String {
+    Advice::SetSysctl(setting).or(deployment, format!("run `sysctl {setting}`"))
 }
 
 fn check_version(status: &Status) -> Check {

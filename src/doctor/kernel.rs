@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use super::address_rule::output;
 use super::finding::{Check, THIS_MACHINE};
-use super::sysctl;
+use super::host::sysctl_fix;
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
+use crate::deployment::Deployment;
 use crate::health::status::{PeerStatus, Status};
 use crate::text::wrap::duration;
 use crate::tunnel::{DropReason, Trouble};
@@ -112,7 +113,12 @@ impl DropCounters {
 
     /// Returns a failure for each kind of drop that has increased since this snapshot, and may
     /// affect the `affected` peers.
-    pub(super) fn explain(&self, status: &Status, affected: &[&PeerStatus]) -> Vec<Check> {
+    pub(super) fn explain(
+        &self,
+        status: &Status,
+        affected: &[&PeerStatus],
+        deployment: &Deployment,
+    ) -> Vec<Check> {
         if affected.is_empty() {
             return Vec::new();
         }
@@ -139,7 +145,7 @@ impl DropCounters {
             let context = Context { machine: THIS_MACHINE, peer, detail };
             let mut fix = counter.cause.fix(context);
             if counter.cause == Cause::ReversePathFilter {
-                fix += &format!(", or {}", sysctl::advice(LOOSE_REVERSE_PATH));
+                fix += &format!(", or {}", sysctl_fix(LOOSE_REVERSE_PATH, deployment));
             }
             failures.push(Check::failed(counter.cause, context).with_fix(fix));
         }

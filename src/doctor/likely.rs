@@ -8,9 +8,10 @@ use std::net::IpAddr;
 
 use super::facts::Facts;
 use super::finding::Subject;
-use super::{dns, kernel, parallel, sysctl};
+use super::{dns, host, kernel, parallel};
 use crate::cause::{Cause, Rank};
 use crate::config::{self, Peer, parser};
+use crate::deployment::Deployment;
 use crate::overlay;
 
 /// Returns the fix for a failure. If the failure only says that datagrams are missing, a likely
@@ -59,8 +60,9 @@ fn find(facts: &Facts, subject: &Subject) -> Option<String> {
     let own = machines.iter().find(|machine| key.is_some_and(|key| machine.has_key(&key)));
 
     let named = |name: &str| machines.iter().find(|machine| machine.label() == name);
-    let with_peer =
-        |peer: &Peer| reverse_path_filter(own?, peer).or_else(|| shared_router(own?, peer));
+    let with_peer = |peer: &Peer| {
+        reverse_path_filter(own?, peer, &facts.deployment).or_else(|| shared_router(own?, peer))
+    };
 
     match subject {
         Subject::Peer(name) => with_peer(named(name)?),
@@ -83,7 +85,7 @@ fn is_unexplained(cause: Cause) -> bool {
 ///
 /// Such a peer's address is unknown, so we assume that the default route leads back to it. We
 /// cannot rely on the kernel's drop counter, which does not count dropped ARP requests.
-fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
+fn reverse_path_filter(own: &Peer, peer: &Peer, deployment: &Deployment) -> Option<String> {
     if peer.udp_endpoints().next().is_some() {
         return None;
     }
@@ -105,7 +107,7 @@ fn reverse_path_filter(own: &Peer, peer: &Peer) -> Option<String> {
     Some(format!(
         "the likely cause is the strict reverse path filter of this machine, which drops what arrives on {uplink}, since \
          the default route uses {default}: {}",
-        sysctl::advice(kernel::LOOSE_REVERSE_PATH)
+        host::sysctl_fix(kernel::LOOSE_REVERSE_PATH, deployment)
     ))
 }
 

@@ -13,7 +13,7 @@ mod alertmanager;
 mod clocks;
 mod cluster_view;
 mod conflicts;
-pub(crate) mod container;
+mod container;
 mod dns;
 pub(crate) mod drift;
 mod endpoints;
@@ -25,6 +25,7 @@ mod host;
 mod host_firewall;
 pub(crate) mod kernel;
 mod latency;
+pub(crate) mod launcher;
 mod likely;
 mod missing_members;
 mod netns;
@@ -32,14 +33,12 @@ mod other_ports;
 mod paging;
 mod peers;
 mod ping;
-mod pod;
 mod recipe;
 mod redirect;
 mod settle;
 mod storage;
 mod stray;
 pub(crate) mod supervised;
-pub(crate) mod sysctl;
 mod timers;
 mod volumes_from;
 
@@ -50,21 +49,23 @@ pub(crate) use finding::{Check, Entry, Verdict};
 pub use finding::{Finding, Outcome};
 pub(crate) use gather::Sources;
 pub use host::missing_forwarding;
+pub(crate) use host::sysctl_fix;
 pub(crate) use netns::OverlayNetns;
-pub use pod::Pod;
 pub(crate) use settle::Daemon;
 
 // Paths of version 0.3.
 #[doc(hidden)]
 pub use crate::{
-    compat::doctor::{Facts, Facts as Seen, conflicts, examine},
+    compat::doctor::{Facts, Facts as Seen, Pod, conflicts, examine},
     compat::history::{Past, PastOutage},
     health::correlate::diagnose as causes,
 };
 
-use crate::alertmanager::observe::supervised::Supervisor;
+use crate::alertmanager::observe::run_process::RunProcess;
+use crate::cause::Cause;
 use crate::config::model::Keys;
 use crate::control::uapi::ClientError;
+use crate::deployment::Deployment;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::{PeerStatus, Status};
@@ -77,62 +78,37 @@ use kernel::DropCounters;
 use peers::PeerResult;
 use recipe::Recipe;
 
-/// Where the checks run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
-    Host,
-    Pod,
-    /// Beside `hushwire run`, in its container or on its host.
-    Supervised,
-    /// A user of the library has supplied the facts, so this machine's containers are not
-    /// inspected.
-    Unknown,
-}
-
-impl Place {
-    fn recipe(self, facts: &facts::Facts, is_missing: bool) -> Recipe {
-        match self {
-            Self::Host => Recipe::inspect(facts, is_missing),
-            Self::Pod | Self::Supervised | Self::Unknown => Recipe::default(),
-        }
-    }
-}
-
 #[doc(hidden)]
 pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
 }
 
-/// Gathers the facts, and runs all checks. `pod` is the Kubernetes pod of this process, if there is
-/// one.
+/// Gathers the facts, and runs all checks.
 ///
 /// # Errors
 /// This user may not query the running hushwire.
-pub(crate) fn run(sources: &Sources<'_>, pod: Option<&Pod>) -> Result<Vec<Entry>, ClientError> {
-    let (facts, checks) = settle::allow_for_join(|| {
+pub(crate) fn run(sources: &Sources<'_>) -> Result<Vec<Entry>, ClientError> {
+    let (_, checks) = settle::allow_for_join(|| {
         let Gathered { facts, daemon, keys } = sources.gather()?;
         let path = facts.config.as_ref().map_or(sources.path, |config| &config.path);
-        let check = |place| run_checks(&facts, daemon.as_ref(), keys.as_ref(), place);
+        let check = || run_checks(&facts, daemon.as_ref(), keys.as_ref());
 
-        let checks = if pod.is_some() {
-            check(Place::Pod)
-        } else if let Some(supervisor) = Supervisor::find(path) {
-            let in_use = facts.config.as_ref().zip(facts.status.as_ref().ok());
-            supervised::adapt(check(Place::Supervised), supervisor, path, in_use)
-        } else if daemon.is_none()
-            && let Some(failure) = supervised::in_container(path)
+        let checks = if facts.deployment.is_run()
+            && let Some(run) = RunProcess::find(path)
         {
-            vec![failure]
+            supervised::adapt(check(), run, path, &facts)
+        } else if facts.deployment.is_host()
+            && daemon.is_none()
+            && let Some((problem, fix)) = supervised::in_container(path)
+        {
+            vec![Check::diagnosed(Cause::NotRunning, problem.to_owned(), fix)]
         } else {
-            check(Place::Host)
+            check()
         };
         Ok((facts, checks))
     })?;
 
-    let entry = |check: Check| {
-        let cure = pod.and_then(|pod| pod.fix(&facts, &check)).or_else(|| check.fix.clone());
-        Entry { verdict: check.verdict, finding: Finding { cure, ..check.into() } }
-    };
+    let entry = |check: Check| Entry { verdict: check.verdict, finding: check.into() };
     Ok(checks.into_iter().map(entry).collect())
 }
 
@@ -144,13 +120,12 @@ pub(crate) fn run_checks(
     facts: &facts::Facts,
     running: Option<&Daemon>,
     keys: Option<&Keys>,
-    place: Place,
 ) -> Vec<Check> {
     let Some(running @ Daemon { state: status, .. }) = running else {
-        return check_stopped(facts, place);
+        return check_stopped(facts);
     };
 
-    let is_pod = place == Place::Pod;
+    let deployment = &facts.deployment;
     let netns = OverlayNetns::of(status, facts.config.as_ref());
     thread::scope(|scope| {
         let alertmanager = scope.spawn(|| {
@@ -162,20 +137,19 @@ pub(crate) fn run_checks(
         let counters = DropCounters::read(status);
         let of_system = host::check_system(facts, status);
         let mut view = ClusterView::new(facts, running);
-        let mut results = peers::check_all(facts, status, &netns, &view, is_pod);
+        let mut results = peers::check_all(facts, status, &netns, &view);
         for result in &results {
             result.report_to(&mut view);
         }
-        let drops = check_kernel(status, &counters, &mut view, &mut results);
+        let drops = check_kernel(status, deployment, &counters, &mut view, &mut results);
 
         let (local, mut strays) = join(alertmanager);
-        let is_first_deploy =
-            !is_pod && local.iter().flatten().any(LocalAlertmanager::may_be_first_deploy);
-        let launch = if local.is_none() { alertmanager::check_launch() } else { None };
+        let is_first_deploy = local.iter().flatten().any(LocalAlertmanager::may_be_first_deploy);
+        let launch = if local.is_none() { alertmanager::check_launch(deployment) } else { None };
         let is_missing = !status.interface.attached
             || launch.as_ref().is_some_and(alertmanager::is_alone)
             || local.iter().flatten().any(LocalAlertmanager::is_missing);
-        let recipe = place.recipe(facts, is_missing);
+        let recipe = Recipe::inspect(facts, is_missing);
 
         let mut checks = host::check_running(facts, status, keys, &recipe);
         checks.extend(of_system);
@@ -196,7 +170,7 @@ pub(crate) fn run_checks(
         results.retain(|result| facts.gossips_with(result.peer));
 
         let mut of_alertmanager = match local {
-            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, &recipe, is_pod),
+            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, &recipe),
             Some(Err(error)) => vec![not_entered(&error)],
             None => check_without_member(status, &netns, launch, &recipe),
         };
@@ -206,6 +180,7 @@ pub(crate) fn run_checks(
 
         checks.extend(of_alertmanager.into_iter().map(|check| check.about(Subject::Alertmanager)));
         checks.extend(other_ports);
+        checks.iter_mut().for_each(|check| check.advise(deployment));
         if is_first_deploy {
             first_deploy::excuse_others(&mut checks, status, false);
         }
@@ -214,9 +189,9 @@ pub(crate) fn run_checks(
 }
 
 /// Checks a machine on which hushwire does not answer.
-fn check_stopped(facts: &facts::Facts, place: Place) -> Vec<Check> {
-    let launch = alertmanager::check_launch();
-    let recipe = place.recipe(facts, launch.as_ref().is_some_and(alertmanager::is_alone));
+fn check_stopped(facts: &facts::Facts) -> Vec<Check> {
+    let launch = alertmanager::check_launch(&facts.deployment);
+    let recipe = Recipe::inspect(facts, launch.as_ref().is_some_and(alertmanager::is_alone));
 
     let mut checks = match &facts.status {
         Err(error) => host::check_stopped(facts, error, &recipe),
@@ -227,6 +202,7 @@ fn check_stopped(facts: &facts::Facts, place: Place) -> Vec<Check> {
     let launch = unexplained_launch(launch, &recipe);
     let of_alertmanager = launch.into_iter().chain(recipe.checks_of_containers());
     checks.extend(of_alertmanager.map(|check| check.about(Subject::Alertmanager)));
+    checks.iter_mut().for_each(|check| check.advise(&facts.deployment));
     checks
 }
 
@@ -296,6 +272,7 @@ fn by_peer(
 /// That peer is then no longer blamed.
 fn check_kernel(
     status: &Status,
+    deployment: &Deployment,
     counters: &DropCounters,
     view: &mut ClusterView,
     results: &mut [PeerResult<'_>],
@@ -304,7 +281,7 @@ fn check_kernel(
     let mut affected: Vec<_> = results.iter_mut().filter(is_affected).collect();
     let peers: Vec<&PeerStatus> = affected.iter().map(|it| it.peer).collect();
 
-    let drops = counters.explain(status, &peers);
+    let drops = counters.explain(status, &peers, deployment);
     if drops.is_empty() {
         let note = kernel::socket_drops_note(status);
         return Vec::from_iter(note.map(Check::note));

@@ -19,6 +19,7 @@ use super::ping::{self, Replies};
 use super::{endpoints, parallel};
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
+use crate::deployment::Deployment;
 use crate::health::cluster::GossipPort;
 use crate::health::state::{DaemonState, Fallback};
 use crate::health::status::PeerStatus;
@@ -119,9 +120,8 @@ pub(super) fn check_all<'a>(
     status: &'a DaemonState,
     netns: &OverlayNetns,
     view: &ClusterView,
-    is_pod: bool,
 ) -> Vec<PeerResult<'a>> {
-    let prober = Prober { facts, status, netns, view, is_pod, pings: OnceLock::new() };
+    let prober = Prober { facts, status, netns, view, pings: OnceLock::new() };
     thread::scope(|scope| {
         scope.spawn(|| prober.pings.set(prober.ping_all()));
         parallel::map(&status.peers, |peer| {
@@ -157,7 +157,6 @@ struct Prober<'a> {
     status: &'a DaemonState,
     netns: &'a OverlayNetns,
     view: &'a ClusterView,
-    is_pod: bool,
     /// One ping series for all peers, which runs concurrently with the TCP probes.
     pings: OnceLock<io::Result<BTreeMap<IpAddr, Replies>>>,
 }
@@ -216,7 +215,7 @@ impl Prober<'_> {
 
     fn check_silent<'a>(&self, peer: &'a PeerStatus) -> PeerResult<'a> {
         let is_running = self.view.is_running(peer);
-        PeerResult::silent(peer, endpoints::check_silent(self.facts, peer, is_running, self.is_pod))
+        PeerResult::silent(peer, endpoints::check_silent(self.facts, peer, is_running))
     }
 
     fn check_up<'a>(&self, peer: &'a PeerStatus, address: Option<IpAddr>) -> PeerResult<'a> {
@@ -285,7 +284,7 @@ impl Prober<'_> {
         match files.filter(|(there, here)| there.configuration != here.hash) {
             // A report has only the hash of the text. Even other settings would be no failure,
             // because machines may have some of their own.
-            Some(_) if !self.is_pod => check.with_fix(
+            Some(_) if !matches!(self.facts.deployment, Deployment::Pod(_)) => check.with_fix(
                 "the text of its configuration file differs from ours, perhaps only in comments or layout",
             ),
             // In Kubernetes, each site renders its own file, and only the `[[peer]]` blocks must

@@ -20,6 +20,7 @@ use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
 use crate::container::engine::{Absent, Details, Docker};
+use crate::deployment::Deployment;
 use crate::health::warning::{Kind, ROOTLESS_ADVICE, Warning};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
@@ -48,6 +49,10 @@ impl Recipe {
     /// Inspects the service and the containers. `is_missing` says that the interface or the
     /// member's gossip port is missing.
     pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Self {
+        if facts.deployment != Deployment::Host {
+            return Self::default();
+        }
+
         let Some(config) = &facts.config else { return Self::default() };
         let mut recipe = Self { drop_in: check_drop_in(facts, config), ..Self::default() };
 

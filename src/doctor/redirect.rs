@@ -11,6 +11,7 @@ use super::facts::Facts;
 use super::finding::Check;
 use crate::cause::{Cause, Context};
 use crate::control::uapi::fetch_status;
+use crate::deployment::Advice;
 use crate::health::status::Status;
 
 /// Interval and number of polls. They outlast the 7 s between two rounds of ingress probes.
@@ -20,16 +21,19 @@ const POLLS: usize = 32;
 /// Returns a failure for a redirect, if hushwire's own filter is refusing this machine's ingress
 /// probes.
 pub(super) fn check(facts: &Facts, status: &Status, firewall_fix: &str) -> Option<Check> {
-    let port = facts.config.as_ref()?.gossip_port().to_string();
+    let port = facts.config.as_ref()?.gossip_port();
     if !keeps_refusing(status) {
         return None;
     }
 
-    let context = Context { detail: &port, ..Context::default() };
+    let context = Context { detail: &port.to_string(), ..Context::default() };
     // Offer the firewall's fix too. The count does not prove a redirect, because it also rises when
     // a peer sends to a port that the filter refuses.
     let fix = format!("{}. If there is none, {firewall_fix}", Cause::Redirect.fix(context));
-    Some(Check::failed(Cause::Redirect, context).with_fix(fix))
+    Some(
+        Check::failed(Cause::Redirect, context)
+            .with_fix(Advice::ExemptPort(port).or(&facts.deployment, fix)),
+    )
 }
 
 /// Returns true if the filter has refused inbound packets, and refuses more by the next probe.

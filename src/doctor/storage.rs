@@ -12,14 +12,14 @@ use rustix::thread::CapabilitySet;
 
 use super::finding::Check;
 use crate::alertmanager::observe::discover::Process;
-use crate::alertmanager::observe::supervised::Supervisor;
+use crate::alertmanager::observe::run_process::RunProcess;
 use crate::cause::Cause;
 
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
     users: in a container, delete cap_drop, or add that to cap_add. Or give that directory to root";
 
 /// Returns the check; `None` without an Alertmanager, or if its storage does not exist yet.
-pub(super) fn check(supervisor: Supervisor) -> Option<Check> {
+pub(super) fn check(supervisor: RunProcess) -> Option<Check> {
     let (member, path) = supervisor.storage()?;
     let shown = path.to_string_lossy().escape_debug().to_string();
     let capabilities = member.capabilities()?;
@@ -45,7 +45,7 @@ pub(super) fn check(supervisor: Supervisor) -> Option<Check> {
 
 /// Returns whether the member may create files in a directory; `None` if that cannot be checked.
 fn access(
-    supervisor: Supervisor,
+    supervisor: RunProcess,
     member: Process,
     capabilities: CapabilitySet,
     path: &Path,

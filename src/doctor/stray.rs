@@ -11,12 +11,13 @@ use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::observe::observed;
 use crate::alertmanager::observe::sockets::Sockets;
-use crate::alertmanager::observe::{discover, observed};
 use crate::cause::{Cause, Context};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
+use crate::deployment::{Advice, Machine};
 use crate::health::status::{PeerStatus, Status};
 use crate::overlay::{self, Users};
 use crate::process::{LastKnownGood, Removed};
@@ -221,13 +222,18 @@ pub(super) fn failure(facts: &Facts, netns: &OverlayNetns, stray: &Stray) -> Che
     // A dead member can stay listed forever. Alertmanager 0.25 never suspects it if the firewall
     // refuses the probes, and tells each new member about it.
     let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
-    let fix = match state {
-        State::Live | State::Tls | State::Alone => Cause::StrayMember.fix(context),
-        State::Gone => format!("wait until Alertmanager drops it. If {if_gone}"),
-        State::Unknown => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
+    let words = Advice::AddLauncher.words(&facts.deployment, Machine::Other);
+    let fix = match (state, words) {
+        (State::Gone, _) => format!("wait until Alertmanager drops it. If {if_gone}"),
+        (State::Unknown, None) => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
+        // The words can end in a line to copy.
+        (State::Unknown, Some(words)) => format!("{words}\nIf {if_gone}"),
+        (State::Live | State::Tls | State::Alone, words) => {
+            words.unwrap_or_else(|| Cause::StrayMember.fix(context))
+        }
     };
     let message = format!("{}: {effect}", Cause::StrayMember.message(context));
-    Check::diagnosed(Cause::StrayMember, message, fix)
+    Check::diagnosed(Cause::StrayMember, message, fix).keep_fix()
 }
 
 /// Returns what the installed rules do to the gossip between this machine's Alertmanager and a
@@ -285,7 +291,7 @@ pub(super) fn check_strict(
     let sockets = netns.inside(|| Sockets::list(own.port())).ok()?.ok()?;
     let uid = sockets.accepting(own).next()?.uid;
     let value = match netns {
-        _ if discover::is_in_sidecar() => "true".to_owned(),
+        _ if facts.deployment.is_sidecar() => "true".to_owned(),
         OverlayNetns::Own => format!("{:?}", accounts::name(uid)),
         // Propose the uid rather than `true`. All machines share the file, and where Alertmanager
         // runs on the host, `true` would cover other programs too.

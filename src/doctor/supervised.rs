@@ -1,4 +1,4 @@
-//! Adapts the checks to `hushwire run`, where there is no service to start and nothing to attach.
+//! The checks that only `hushwire run` needs, or that its process can answer better.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
@@ -6,28 +6,29 @@ use std::path::Path;
 
 use rustix::thread::CapabilitySet;
 
-use super::finding::{Check, Subject};
+use super::facts::Facts;
+use super::finding::{Check, Subject, Verdict};
 use super::{first_deploy, storage};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
-use crate::alertmanager::observe::supervised::Supervisor;
+use crate::alertmanager::observe::run_process::RunProcess;
 use crate::cause::Cause;
 use crate::config::model::Config;
 use crate::config::{self, parser};
-use crate::health::status::Status;
-use crate::sys::platform::{self, NOT_ROOT_FIX};
+use crate::deployment::{Advice, NOT_ROOT_FIX};
 
-const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
+pub(crate) const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
 
-/// Rewrites the checks for a machine on which `hushwire run` manages the tunnel. `path` is its
-/// configuration file, and `in_use` the configuration and status of the tunnel, if that runs.
+/// Adds those checks, and removes the general ones that they replace. `path` is the configuration
+/// file of that `hushwire run`.
 pub(super) fn adapt(
     mut checks: Vec<Check>,
-    supervisor: Supervisor,
+    supervisor: RunProcess,
     path: &Path,
-    in_use: Option<(&Config, &Status)>,
+    facts: &Facts,
 ) -> Vec<Check> {
+    let in_use = facts.config.as_ref().zip(facts.status.as_ref().ok());
     if in_use.is_none() && !supervisor.is_root() && supervisor.lacks(CapabilitySet::NET_ADMIN) {
         // The other failures, such as an unreadable key, follow from this one.
         let message = "the tunnel cannot start, because `hushwire run` is not root".to_owned();
@@ -36,16 +37,16 @@ pub(super) fn adapt(
 
     // The package's unit may be installed, but must stay disabled.
     checks.retain(|check| check.cause() != Some(Cause::NotEnabled));
-    for check in &mut checks {
-        reword(check);
+    for check in checks.iter_mut().filter(|check| is_about_stopped_tunnel(check)) {
+        (check.verdict, check.message) =
+            (Verdict::Failed(Cause::NotRunning), NOT_STARTED.to_owned());
     }
 
     if supervisor.is_member_alone() {
         checks.retain(|check| !is_about_absent_member(check));
-        let alone = Check::failed_here(Cause::RunningAlone, "").with_fix(format!(
-            "it joins by itself once the tunnel is up. Otherwise, {} has the reason",
-            log_name()
-        ));
+        let log = Advice::StartTunnel.or(&facts.deployment, "");
+        let alone = Check::failed_here(Cause::RunningAlone, "")
+            .with_fix(format!("it joins by itself once the tunnel is up. Otherwise, {log}"));
         checks.push(alone.about(Subject::Alertmanager));
     }
     if let Some((config, status)) = in_use {
@@ -79,48 +80,17 @@ pub(super) fn adapt(
     checks
 }
 
-/// Returns advice for a command that finds no tunnel, if a `hushwire run` uses this configuration
-/// file.
-pub(crate) fn missing_tunnel(config: &Path) -> Option<String> {
-    if Supervisor::find(config).is_some() {
-        return Some(format!("{NOT_STARTED}; `hushwire doctor` or {} has the reason", log_name()));
-    }
-    in_container(config)
-        .map(|check| format!("{}; {}", check.message, check.fix.unwrap_or_default()))
+/// Returns a problem and its fix if this command was typed on the host, although the tunnel is in a
+/// container.
+pub(crate) fn in_container(config: &Path) -> Option<(&'static str, String)> {
+    let (engine, id) = RunProcess::container_with(config)?;
+    let fix = format!("put `{engine} exec {id:.12}` in front of this command");
+    Some(("hushwire runs in a container, and not on this host", fix))
 }
 
-/// Returns a failure if this command was typed on the host, although the tunnel is in a container.
-pub(super) fn in_container(config: &Path) -> Option<Check> {
-    let (engine, id) = Supervisor::container_with(config)?;
-    Some(Check::diagnosed(
-        Cause::NotRunning,
-        "hushwire runs in a container, and not on this host".to_owned(),
-        format!("put `{engine} exec {id:.12}` in front of this command"),
-    ))
-}
-
-/// Replaces the advice that assumes the package and its service.
-fn reword(check: &mut Check) {
-    let is_here = check.subject.is_on_this_machine();
-    let advises_attach = check.fix.as_ref().is_some_and(|fix| fix.contains("hushwire attach"));
-    match check.cause() {
-        Some(Cause::NotRunning | Cause::Unprotected) if is_here => {
-            let fix = format!("{} has the reason", log_name());
-            *check = Check::diagnosed(Cause::NotRunning, NOT_STARTED.to_owned(), fix);
-        }
-        Some(Cause::NotAPeer) => {
-            check.fix = Some("restart `hushwire run`, which passes all peers".to_owned());
-        }
-        Some(cause) if advises_attach && (!is_here || cause == Cause::StrayMember) => {
-            check.fix = Some("run `hushwire doctor` on that member's machine".to_owned());
-        }
-        _ if advises_attach => {
-            let fix =
-                format!("{} says how it was started, in the lines with \"hushwire:\"", log_name());
-            check.fix = Some(fix);
-        }
-        _ => {}
-    }
+fn is_about_stopped_tunnel(check: &Check) -> bool {
+    check.subject.is_on_this_machine()
+        && matches!(check.cause(), Some(Cause::NotRunning | Cause::Unprotected))
 }
 
 fn is_about_absent_member(check: &Check) -> bool {
@@ -148,7 +118,7 @@ fn suggest_publishing(checks: &mut [Check], config: &Config) {
 
 /// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
 /// show that.
-fn check_gossip_port(supervisor: Supervisor, flags: &Flags, config: &Config) -> Option<Check> {
+fn check_gossip_port(supervisor: RunProcess, flags: &Flags, config: &Config) -> Option<Check> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
 
     if supervisor.is_member_alone() {
@@ -196,8 +166,4 @@ fn readable_keys(member: Process, path: &Path) -> Vec<Check> {
         }
     }
     warnings
-}
-
-fn log_name() -> &'static str {
-    if platform::is_in_container() { "the container's log" } else { "the output of `hushwire run`" }
 }

@@ -8,7 +8,7 @@ use super::finding::Check;
 use super::netns::OverlayNetns;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist;
-use crate::alertmanager::observe::supervised::Supervisor;
+use crate::deployment::{Advice, Deployment};
 
 const PUSH_PULL: &str = "--cluster.pushpull-interval";
 const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
@@ -17,24 +17,23 @@ const TRAFFIC_THRESHOLD: f64 = 100e3;
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns notes about the timers of the Alertmanager that gossips on `own`. They are never
-/// failures.
+/// failures. `is_container` is true if a host runs that Alertmanager in a container.
 pub(super) fn check(
     flags: &Flags,
     own: SocketAddr,
     netns: &OverlayNetns,
+    deployment: &Deployment,
     is_container: bool,
 ) -> Vec<Check> {
     let mut notes = Vec::new();
     if flags.value("--cluster.probe-interval").is_none() {
-        let launcher = if Supervisor::is_any_here() {
-            "`hushwire run`"
-        } else if is_container {
-            "`hushwire exec`"
-        } else {
-            "`hushwire attach UNIT` or `hushwire exec`"
+        let launcher = match is_container {
+            true => "`hushwire exec`",
+            false => "`hushwire attach UNIT` or `hushwire exec`",
         };
+        let fix = Advice::UseTimers.or(deployment, format!("start it through {launcher}"));
         notes.push(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
-            "an outage of 6 s then causes duplicate notifications. To avoid that, start it through {launcher}, without --no-timers",
+            "an outage of 6 s then causes duplicate notifications. To avoid that, {fix}, without --no-timers",
         )));
     }
 

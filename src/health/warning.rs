@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
-use crate::sys::platform;
+use crate::deployment::{Advice, Deployment};
 
 pub(crate) const DOCKER_GUIDE: &str = "/usr/share/doc/hushwire/docker/README.md";
 pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/pod/README.md";
@@ -21,12 +21,9 @@ const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 
 /// Returns how a member moves to the overlay. The daemon does not know what runs that member.
-pub(crate) fn how_to_move() -> &'static str {
-    if platform::is_under_run() {
-        "run `hushwire doctor`"
-    } else {
-        "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container"
-    }
+pub(crate) fn how_to_move(deployment: &Deployment) -> String {
+    let on_host = "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
+    Advice::MoveMember.or(deployment, on_host)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,11 +125,10 @@ impl Warning {
     pub(crate) fn repeats(&self, other: &Self) -> bool {
         self.kind == other.kind && self.kind != Kind::Other
     }
-}
 
-impl From<Outside> for Warning {
-    fn from(outside: Outside) -> Self {
-        let fix = how_to_move();
+    /// Returns the warning that an Alertmanager is outside the overlay.
+    pub(crate) fn outside(outside: Outside, deployment: &Deployment) -> Self {
+        let fix = how_to_move(deployment);
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \

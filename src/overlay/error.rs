@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use ipnet::IpNet;
 
-use crate::sys::platform::Platform;
+use crate::deployment::platform::Platform;
 use crate::sys::tun::{self, Owner};
 
 /// A reason why the overlay is not as declared. Its text is one line that also says what to do.

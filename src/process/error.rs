@@ -6,8 +6,14 @@ use std::time::Duration;
 
 use crate::config;
 use crate::control::uapi::BindError;
+use crate::deployment::{Advice, Deployment};
 use crate::overlay;
 use crate::sys::sandbox::SandboxError;
+
+const NO_RIGHT_TO_ENTER: &str = "another network namespace needs CAP_SYS_ADMIN, and that of a \
+    container CAP_SYS_PTRACE as well, which this hushwire does not have";
+const DROP_IN: &str = "`hushwire attach docker:NAME` gives them to the service, as does the drop-in \
+    hushwire.service.d/container.conf";
 
 /// The reason why hushwire cannot start or continue.
 #[derive(Debug, thiserror::Error)]
@@ -46,11 +52,7 @@ pub enum Error {
     #[error(transparent)]
     Overlay(overlay::Error),
     /// The interface belongs in another network namespace, but a capability for that is missing.
-    #[error(
-        "another network namespace needs CAP_SYS_ADMIN, and that of a container CAP_SYS_PTRACE as well, which \
-         this hushwire does not have: `hushwire attach docker:NAME` gives them to the service, as does the \
-         drop-in hushwire.service.d/container.conf"
-    )]
+    #[error("{NO_RIGHT_TO_ENTER}: {DROP_IN}")]
     NoRightToEnter,
     /// Docker's network driver needs a capability that is missing.
     #[error(
@@ -80,6 +82,17 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns the error with the fix for a deployment.
+    pub(crate) fn describe(&self, deployment: &Deployment) -> String {
+        match self {
+            Self::Control(error) => error.describe(deployment),
+            Self::NoRightToEnter => {
+                format!("{NO_RIGHT_TO_ENTER}: {}", Advice::EnterNetns.or(deployment, DROP_IN))
+            }
+            _ => self.to_string(),
+        }
+    }
+
     /// Returns true if the configuration file is invalid, or needs a capability that this process
     /// can never get.
     ///

@@ -42,6 +42,7 @@ pub use parent::{
 };
 pub(crate) use parent::{Mode, open_network_warnings, run_as};
 pub use worker::run as run_worker;
+pub(crate) use worker::run_in as run_worker_in;
 
 use crate::sys::log;
 use crate::tunnel::{Device, Gossip};

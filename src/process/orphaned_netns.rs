@@ -13,8 +13,9 @@ use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, timeout_at};
 use tracing::{error, info, warn};
 
+use crate::deployment::Deployment;
 use crate::sys::netlink::{Link, LinkMonitor};
-use crate::sys::{platform, readable};
+use crate::sys::readable;
 
 /// The delay between losing the last interface and exiting. Docker needs half a second to restart
 /// the container whose namespace we share. It tries only once to restart hushwire's container, and
@@ -33,10 +34,10 @@ pub(super) struct NetnsWatcher {
 
 impl NetnsWatcher {
     /// Subscribes to notifications. Must run inside a tokio runtime.
-    pub(super) fn watch() -> Self {
+    pub(super) fn watch(deployment: &Deployment) -> Self {
         // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive
         // it.
-        if platform::is_under_run() {
+        if deployment.is_run() {
             return Self { monitor: None, known: BTreeMap::new(), lost: None };
         }
 

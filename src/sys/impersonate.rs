@@ -32,7 +32,7 @@ impl Ids {
         Self { groups, ..Self::with_present_groups(uid, gid) }
     }
 
-    pub(super) fn with_present_groups(uid: u32, gid: u32) -> Self {
+    pub(crate) fn with_present_groups(uid: u32, gid: u32) -> Self {
         Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups: None }
     }
 

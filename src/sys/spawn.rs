@@ -8,26 +8,24 @@ use rustix::io::Errno;
 use rustix::process::{Signal, getpid, getppid, set_parent_process_death_signal, setsid};
 use rustix::thread::{CapabilitySet, set_no_new_privs};
 
-use super::grant::Grant;
+use super::impersonate::Ids;
 use super::sandbox::{keep_across_exec, keep_only};
-use super::user::User;
 
-/// Makes a command start with `no_new_privs`, and with only the [`Grant`] of `user`. Without a
-/// user, it keeps the current one, and gets no capability.
-pub(crate) fn drop_privileges_in(command: &mut Command, user: Option<&User>) {
-    let grant = user.map(Grant::to);
-    if let Some(grant) = &grant {
-        command.env("HOME", &grant.home);
-    }
-
+/// Makes a command start with `no_new_privs`, with these ids, and with only these capabilities.
+/// Without ids, it keeps the current ones, and gets no capability.
+pub(crate) fn drop_privileges_in(
+    command: &mut Command,
+    ids: Option<Ids>,
+    capabilities: CapabilitySet,
+) {
     let drop_privileges = move || {
         set_no_new_privs(true)?;
-        match &grant {
-            Some(Grant { ids, capabilities, .. }) if !capabilities.is_empty() => {
+        match &ids {
+            Some(ids) if !capabilities.is_empty() => {
                 ids.assume()?;
-                Ok(keep_across_exec(*capabilities)?)
+                Ok(keep_across_exec(capabilities)?)
             }
-            Some(Grant { ids, .. }) => {
+            Some(ids) => {
                 keep_only(CapabilitySet::SETUID | CapabilitySet::SETGID)?;
                 ids.assume()?;
                 Ok(keep_only(CapabilitySet::empty())?)

@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 
 use super::set_option;
-use super::udp::{Family, low_port_fix, set_fwmark};
+use super::udp::{Family, LOW_PORT_FIX, set_fwmark};
 
 /// Length of the accept queue. The kernel responds to further connections statelessly (SYN
 /// cookies).
@@ -36,7 +36,7 @@ pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
                 "stop the process that uses it (`ss -tanp 'sport = :{port}'` shows it), or change the port in this \
                  machine's endpoint in your copy of the file, and roll that out"
             ),
-            Some(libc::EACCES) => low_port_fix().to_owned(),
+            Some(libc::EACCES) => LOW_PORT_FIX.to_owned(),
             _ => "change the port in this machine's endpoint in your copy of the file, and roll that out".to_owned(),
         };
         io::Error::new(error.kind(), format!("TCP port {port}: {error}; {hint}"))

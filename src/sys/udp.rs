@@ -37,15 +37,10 @@ const SEND_BUFFER: libc::c_int = 2 << 20;
 /// Number of free ports to try when the port chosen for IPv4 is taken for IPv6.
 const PORT_ATTEMPTS: usize = 16;
 
-/// Returns the suggested fix for a privileged port.
-pub(super) fn low_port_fix() -> &'static str {
-    if super::platform::is_under_run() {
-        return "a port below 1024 needs CAP_NET_BIND_SERVICE: add that capability, or use a port above 1023";
-    }
-    "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if hushwire is running: \
-     start it as root, grant its unit the capability (`systemctl edit hushwire`, under [Service]: \
-     AmbientCapabilities=CAP_NET_BIND_SERVICE, CapabilityBoundingSet=CAP_NET_BIND_SERVICE), or use a port above 1023"
-}
+/// The fix for a privileged port.
+pub(super) const LOW_PORT_FIX: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if \
+    hushwire is running: add that capability to its container, or to AmbientCapabilities= and \
+    CapabilityBoundingSet= of its unit; or use a port above 1023";
 
 /// Number of underlay sockets: one for IPv4, one for IPv6.
 pub const SOCKETS: usize = 2;
@@ -245,7 +240,7 @@ fn open(family: Family, port: u16, fwmark: u32) -> io::Result<Option<OwnedFd>> {
             Some(libc::EPERM) if fwmark != 0 => "; a fwmark needs CAP_NET_ADMIN".to_owned(),
             // bind(2) has refused a privileged port. The fix includes a restart, because a running
             // hushwire cannot gain the capability.
-            Some(libc::EACCES) => format!("; {}", low_port_fix()),
+            Some(libc::EACCES) => format!("; {LOW_PORT_FIX}"),
             _ => String::new(),
         };
         io::Error::new(error.kind(), format!("UDP port {port} on {family}: {error}{hint}"))

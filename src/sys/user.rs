@@ -36,7 +36,7 @@ impl User {
     }
 
     /// Returns the account of uid 0.
-    pub(super) fn root() -> Self {
+    pub(crate) fn root() -> Self {
         let without_account = Self { uid: 0, gid: 0, groups: Vec::new(), home: "/".to_owned() };
         Self::resolve("0").unwrap_or(without_account)
     }

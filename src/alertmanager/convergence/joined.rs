@@ -22,9 +22,9 @@ use crate::alertmanager::live_cluster::{is_covered_by_strict, quick_restart};
 use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::observe::api::Api;
 use crate::alertmanager::observe::observed::Observed;
-use crate::alertmanager::observe::supervised::Supervisor;
 use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
+use crate::deployment::{Advice, Deployment};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
 use crate::health::status::PeerStatus;
@@ -74,6 +74,7 @@ pub(crate) struct Splits {
 pub(crate) struct JoinCheck {
     /// The cluster label, if the user has given one.
     label: Option<String>,
+    deployment: Deployment,
     /// The members that have answered only outside the overlay. They count as live for as long as
     /// any member lists them. Otherwise the check would pass as soon as such a member missed one
     /// poll.
@@ -131,8 +132,8 @@ impl fmt::Display for Joined {
 }
 
 impl JoinCheck {
-    pub(crate) fn with_label(label: Option<String>) -> Self {
-        Self { label, ..Self::default() }
+    pub(crate) fn new(label: Option<String>, deployment: Deployment) -> Self {
+        Self { label, deployment, ..Self::default() }
     }
 
     /// Returns the check to run before the local member moves to the overlay. It tolerates that
@@ -166,11 +167,8 @@ impl JoinCheck {
             return Err(NotJoined::Never(TLS_REFUSAL.to_owned()));
         }
         if !self.allows_blocked_member && is_blocked(&observed, config, status) {
-            let text = match Supervisor::is_any_here() {
-                true => format!("{}: {BLOCKED}; `hushwire doctor` has the fix", own.name),
-                false => format!("{}: {BLOCKED}. {RESTORE_LAUNCHER}", own.name),
-            };
-            return Err(NotJoined::Yet(vec![text]));
+            let fix = Advice::RestoreLauncher.or(&self.deployment, RESTORE_LAUNCHER);
+            return Err(NotJoined::Yet(vec![format!("{}: {BLOCKED}. {fix}", own.name)]));
         }
         let interface = &status.interface.name;
         let label = self.label.clone().or_else(|| observed.label());

@@ -23,9 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many different Alertmanager processes during one start indicate a crash loop. Two are
 /// normal, because the launcher may restart Alertmanager once.
 const CRASH_LOOP_THRESHOLD: usize = 3;
-/// General advice on adding the launcher, for when [`explain`] has nothing more specific.
-pub(crate) const GENERAL_ADVICE: &str =
-    "run `hushwire attach UNIT` for its systemd unit, or start it through `hushwire exec`";
 
 /// The effect of a change on a service.
 pub(crate) enum Applied {
@@ -431,8 +428,8 @@ pub(crate) fn possible_members() -> Vec<Process> {
 /// that fixes it.
 pub(crate) fn explain() -> Option<String> {
     let here = possible_members();
-    if let Some(advice) = here.iter().find_map(Process::wrapper_advice) {
-        return Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"));
+    if let Some(advice) = explain_wrapper(&here) {
+        return Some(advice);
     }
 
     let mut services = Service::all();
@@ -451,6 +448,12 @@ pub(crate) fn explain() -> Option<String> {
 
     let explanations: Vec<_> = services.iter().map(explain_service).collect();
     (!explanations.is_empty()).then(|| explanations.join("\n"))
+}
+
+/// Returns the fix if a wrapper has kept the launcher's flags from one of these Alertmanagers.
+pub(crate) fn explain_wrapper(members: &[Process]) -> Option<String> {
+    let advice = members.iter().find_map(Process::wrapper_advice)?;
+    Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"))
 }
 
 /// Explains why the Alertmanager of one service is not on the overlay.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::wrapper::Invocation;
 use crate::alertmanager::membership::Sources;
-use crate::sys::platform;
+use crate::deployment::{Deployment, platform};
 
 /// The defaults of `--config.file`, in Alertmanager's own build and in Debian's.
 const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertmanager.yml"];
@@ -14,9 +14,9 @@ const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the na
 
 /// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has
 /// its address.
-pub(super) fn missing_overlay(sources: &Sources) -> Option<String> {
+pub(super) fn missing_overlay(sources: &Sources, deployment: &Deployment) -> Option<String> {
     // Under `hushwire run`, the tunnel writes its own reason to the same log.
-    if !is_in_container() || platform::is_under_run() {
+    if !is_in_container(deployment) || deployment.is_run() {
         return None;
     }
 
@@ -37,20 +37,21 @@ pub(super) fn missing_overlay(sources: &Sources) -> Option<String> {
 }
 
 /// Returns a hint if a container gives Alertmanager no configuration.
-pub(super) fn missing_flags(invocation: &Invocation) -> Option<&'static str> {
+pub(super) fn missing_flags(
+    invocation: &Invocation,
+    deployment: &Deployment,
+) -> Option<&'static str> {
     let Invocation { flags, wrapper, .. } = invocation;
     let is_bare = wrapper.is_none()
         && flags.value("--config.file").is_none()
         && !DEFAULT_CONFIGS.iter().any(|path| Path::new(path).exists());
-    (is_bare && is_in_container()).then_some(
+    (is_bare && is_in_container(deployment)).then_some(
         "Alertmanager has no --config.file: a new entrypoint drops the image's defaults. Pass --config.file and \
          --storage.path as the container's command",
     )
 }
 
 /// Returns true in a container of Docker or podman. The hints do not fit a pod of Kubernetes.
-fn is_in_container() -> bool {
-    #[expect(clippy::disallowed_methods, reason = "the launcher has Alertmanager's environment")]
-    let is_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
-    !is_pod && platform::is_in_container()
+fn is_in_container(deployment: &Deployment) -> bool {
+    !matches!(deployment, Deployment::Pod(_)) && platform::is_in_container()
 }

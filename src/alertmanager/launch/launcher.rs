@@ -24,8 +24,8 @@ use crate::alertmanager::membership::{Membership, Sources};
 use crate::alertmanager::observe::discover::{
     ADVICE_VARIABLE, MODE_VARIABLE, REASON_VARIABLE, REFUSAL_VARIABLE,
 };
+use crate::deployment::{Advice, Deployment};
 use crate::overlay::{self, JoinSignal};
-use crate::sys::platform;
 use crate::sys::signals::{self, Blocked};
 use crate::text::shell;
 
@@ -33,8 +33,6 @@ use crate::text::shell;
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
 
 const SHELL: &str = "/bin/sh";
-const SCRIPT_IN_FRONT: &str = "start the wrapper itself instead of `hushwire run`, and let it end in `exec hushwire \
-    run`, with the present options, `--` and Alertmanager's binary; see \"Your own entrypoint\" in config/pod/README.md";
 
 /// One start of an Alertmanager.
 pub(crate) struct Launcher {
@@ -42,6 +40,7 @@ pub(crate) struct Launcher {
     /// The launcher's own command line without Alertmanager's command, quoted for a shell.
     pub(crate) own_line: String,
     pub(crate) sources: Sources,
+    pub(crate) deployment: Deployment,
     pub(crate) migration: Option<Migration>,
     /// True if the value of an existing `--cluster.peer-name` is replaced with the name in this
     /// machine's `[[peer]]` block.
@@ -58,10 +57,10 @@ impl Launcher {
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
         let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
         self.wait_for_overlay(wait, &signals);
-        if let Some(hint) = container_hints::missing_overlay(&self.sources) {
+        if let Some(hint) = container_hints::missing_overlay(&self.sources, &self.deployment) {
             log(&hint);
         }
-        if let Some(hint) = container_hints::missing_flags(&self.invocation) {
+        if let Some(hint) = container_hints::missing_flags(&self.invocation, &self.deployment) {
             log(hint);
         }
 
@@ -114,7 +113,7 @@ impl Launcher {
     fn wait_for_overlay(&self, timeout: Duration, signals: &Blocked) {
         let started = Instant::now();
         // `hushwire run` starts the tunnel at the same moment, so a short wait is normal there.
-        if !platform::is_under_run()
+        if !self.deployment.is_run()
             && let Err(reason) = self.check().and_then(require_assigned)
             && !timeout.is_zero()
         {
@@ -303,7 +302,7 @@ impl Launcher {
     /// Returns the membership if Alertmanager can safely start with it, else the reason.
     fn check(&self) -> Result<Membership, String> {
         let membership = self.sources.find().map_err(|problem| {
-            let awaits_tunnel = platform::is_under_run() && self.sources.is_unpublished();
+            let awaits_tunnel = self.deployment.is_run() && self.sources.is_unpublished();
             if awaits_tunnel { "the tunnel has not started".to_owned() } else { problem }
         })?;
         // Without the interface, only the firewall keeps gossip off the default route.
@@ -371,11 +370,7 @@ impl Launcher {
         let set = self.cluster_flags(membership, step);
         let mut line = format!("{news}: set {}", shell_line(&set));
         if let Some(wrapper) = &self.invocation.wrapper {
-            // Under `run`, a second launcher in the wrapper would leave the first one in front of it.
-            let advice = match platform::is_under_run() {
-                true => SCRIPT_IN_FRONT.to_owned(),
-                false => wrapper.advice(&self.own_line),
-            };
+            let advice = Advice::FixWrapper.or(&self.deployment, wrapper.advice(&self.own_line));
             let outcome = match wrapper.objection() {
                 Some(objection) => format!("{objection}, so no flag was added"),
                 None => format!("it may not pass on {}", shell_line(&set)),

@@ -50,11 +50,6 @@ pub(crate) fn alertmanagers() -> impl Iterator<Item = Process> {
     processes().filter(Process::is_alertmanager)
 }
 
-/// Returns true in the container of `hushwire up --sidecar`.
-pub(crate) fn is_in_sidecar() -> bool {
-    Process { pid: 1 }.words("cmdline").iter().any(|word| word == "--sidecar")
-}
-
 impl Process {
     /// Returns true if the process has Alertmanager's name, or was started by the launcher.
     pub(crate) fn is_alertmanager(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Observes the Alertmanagers of this machine, and changes nothing.
 //!
 //! - [`observed`]: the combined view, from the modules below
-//! - [`discover`]: the running processes; [`supervised`]: those of `hushwire run`
+//! - [`discover`]: the running processes; [`run_process`]: those of `hushwire run`
 //! - [`sockets`]: the listening sockets; [`listeners`]: which process has which
 //! - [`api`]: a client of the HTTP API
 
@@ -9,5 +9,5 @@ pub(crate) mod api;
 pub(crate) mod discover;
 pub(crate) mod listeners;
 pub(crate) mod observed;
+pub(crate) mod run_process;
 pub(crate) mod sockets;
-pub(crate) mod supervised;

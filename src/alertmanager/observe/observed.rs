@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::api::{self, Api};
 use super::discover::Process;
 use super::listeners::{self, Listener};
-use super::supervised::Supervisor;
+use super::run_process::RunProcess;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::{self, Alive, Error};
 use crate::config::model::Config;
@@ -63,7 +63,7 @@ impl Observed {
     fn new(listeners: Vec<Listener>, process: Option<Process>, gossip: Option<SocketAddr>) -> Self {
         let flags = match process {
             Some(process) => Some(process.flags()),
-            None => gossip.and_then(Supervisor::flags_of_member_at),
+            None => gossip.and_then(RunProcess::flags_of_member_at),
         };
         let api_port = flags.as_ref().and_then(Flags::api_port).unwrap_or(DEFAULT_API_PORT);
 

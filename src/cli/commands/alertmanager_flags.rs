@@ -15,6 +15,7 @@ use crate::alertmanager::membership::Membership;
 use crate::cli::ConfigFile;
 use crate::config::loader;
 use crate::config::model::Config;
+use crate::deployment::Deployment;
 
 /// Print the Alertmanager flags for this machine
 ///
@@ -61,11 +62,12 @@ pub(crate) struct AlertmanagerFlagsArgs {
 pub(super) fn run(
     arguments: &AlertmanagerFlagsArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     let (config, _) = read_or_last_known_good(path, environment, |text| {
-        loader::parse(text, path, &environment.config)
+        loader::parse(text, path, &environment.config, deployment)
     })?;
     let (mut flags, remarks) = cluster_flags(&config);
     for text in remarks {

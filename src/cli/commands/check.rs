@@ -17,15 +17,16 @@ use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::{Config, Keys};
 use crate::config::strict::Strict;
 use crate::config::{self, DEFAULT_NAME, Errors, Interface, Mtu, Rule, loader, parser};
+use crate::deployment::Deployment;
 use crate::doctor::drift::Drift;
-use crate::doctor::{find_conflicts, missing_forwarding, sysctl};
+use crate::doctor::{find_conflicts, missing_forwarding, sysctl_fix};
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay;
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
-use crate::process::{LastKnownGood, Removed};
+use crate::process::{self, LastKnownGood, Removed};
 use crate::text::wrap;
 use crate::tunnel::PresharedKey;
 
@@ -75,14 +76,15 @@ struct Valid {
 pub(super) fn run(
     arguments: &CheckArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     if !arguments.json {
-        return check_file(path, environment, out);
+        return check_file(path, environment, deployment, out);
     }
 
-    let Valid { config, keys, risks } = validate(path, environment)?;
+    let Valid { config, keys, risks } = validate(path, environment, deployment)?;
     risks.iter().for_each(|risk| warn(risk));
     let (place, member) = (place_of(path, &config), arguments.member.as_deref());
     let report = check_report::report(&config, &keys, place, member, environment)?;
@@ -93,9 +95,10 @@ pub(super) fn run(
 pub(super) fn check_file(
     path: &Path,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let Valid { config, keys, risks } = validate(path, environment)?;
+    let Valid { config, keys, risks } = validate(path, environment, deployment)?;
     let place = place_of(path, &config);
     let verdict = match risks.is_empty() && config.allows_gossip() {
         true => "good",
@@ -104,16 +107,20 @@ pub(super) fn check_file(
 
     let running = Daemon { path: place, ..Daemon::of(&config) }.poll();
     let warnings = match &running {
-        Ok(running) => host_warnings(&config, place, running.as_ref()),
+        Ok(running) => host_warnings(&config, place, running.as_ref(), deployment),
         // hushwire runs but does not respond. Skip the conflicts, because its own interface and
         // ports would look like conflicts. Do not fail: the file is valid, and the caller may be
         // about to restart hushwire.
         Err(error) => {
             let unchecked = format!("conflicts with this machine were not checked: {error}");
-            [Some(unchecked), strict::scope_warning(&config), live_cluster::warning(&config)]
-                .into_iter()
-                .flatten()
-                .collect()
+            [
+                Some(unchecked),
+                strict::scope_warning(&config, deployment),
+                live_cluster::warning(&config, deployment),
+            ]
+            .into_iter()
+            .flatten()
+            .collect()
         }
     };
     for warning in warnings.into_iter().chain(risks) {
@@ -121,7 +128,7 @@ pub(super) fn check_file(
     }
 
     let mut text = format!("{}: {verdict}\n", config.path.display());
-    text += &summary(&config, &keys);
+    text += &summary(&config, &keys, deployment);
     if let Ok(Some(running)) = running
         && let Some(drift) = Drift::detect(&running, environment.state_directory.as_deref())
     {
@@ -137,12 +144,16 @@ pub(super) fn check_file(
 }
 
 /// Reads a configuration, and prints the warnings about its lines.
-fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
+fn validate(
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<Valid, Failure> {
     // The file may be a pipe, which can be read only once.
     let text = config::read(path);
     let is_invalid = text.as_ref().is_ok_and(|text| parser::parse_for_all(text, path).is_err());
     let loaded = text.and_then(|text| {
-        let loaded = parse(&text, path, environment)?;
+        let loaded = parse(&text, path, environment, deployment)?;
         Ok((loaded, parser::parse_for_all(&text, path)?))
     });
 
@@ -151,7 +162,7 @@ fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
     // may be that this user cannot read the key, although the service can.
     if loaded.is_err()
         && let Some(copy) = last_known_good.read()
-        && (is_invalid || parse(&copy, path, environment).is_ok())
+        && (is_invalid || parse(&copy, path, environment, deployment).is_ok())
     {
         remark(format_args!(
             "hushwire: with these errors, a start falls back to the last good configuration, {}",
@@ -181,7 +192,7 @@ fn validate(path: &Path, environment: &Environment) -> Result<Valid, Failure> {
 
 /// Prints the warnings of `check` about a file that `reload` has read. Conflicts with the machine
 /// are not among them, because the daemon reports those.
-pub(super) fn warn_of_file(config: &Config, environment: &Environment) {
+pub(super) fn warn_of_file(config: &Config, environment: &Environment, deployment: &Deployment) {
     config.warnings.iter().for_each(remark);
 
     // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
@@ -193,7 +204,7 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment) {
         let (cause, context) = (Cause::FilterBlocksGossip, Context::default());
         warnings.push(format!("{}; {}", cause.message(context), cause.fix(context)));
     }
-    warnings.extend(strict::scope_warning(config));
+    warnings.extend(strict::scope_warning(config, deployment));
     warnings.iter().for_each(|warning| warn(warning));
 }
 
@@ -210,39 +221,56 @@ fn warn(warning: &str) {
 
 /// Returns the conflicts of a configuration with this machine, and with the Alertmanager that runs
 /// on it.
-fn host_warnings(config: &Config, place: &Path, running: Option<&DaemonState>) -> Vec<String> {
+fn host_warnings(
+    config: &Config,
+    place: &Path,
+    running: Option<&DaemonState>,
+    deployment: &Deployment,
+) -> Vec<String> {
     let conflicts = find_conflicts(config, running);
     let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
-    warnings.extend(missing_privilege(config, place, running.map(|running| &running.status)));
-    warnings.extend(strict::scope_warning(config));
+    warnings.extend(
+        missing_privilege(config, place, running.map(|running| &running.status))
+            .map(|it| it.describe(deployment)),
+    );
+    warnings.extend(strict::scope_warning(config, deployment));
 
     // Fall back to the daemon's warning. Once `strict` has cut a member off, the member lists no
     // others, so no live cluster is found.
-    let cut_off = Warning::from(Outside::CutOff);
+    let cut_off = Warning::outside(Outside::CutOff, deployment);
     let is_cut_off = running.is_some_and(|running| running.warnings.contains(&cut_off));
     let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
-    warnings.extend(live_cluster::warning(config).or(cut_off));
+    warnings.extend(live_cluster::warning(config, deployment).or(cut_off));
     warnings
 }
 
 /// Reads a configuration as the service does.
-pub(super) fn load(path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
-    parse(&config::read(path)?, path, environment)
+pub(super) fn load(
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(Config, Keys), Errors> {
+    parse(&config::read(path)?, path, environment, deployment)
 }
 
-fn parse(text: &str, path: &Path, environment: &Environment) -> Result<(Config, Keys), Errors> {
+fn parse(
+    text: &str,
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(Config, Keys), Errors> {
     let mut environment = config::Environment { service: None, ..environment.config.clone() };
 
     // For a configuration from standard input, the path does not tell which service will use it.
     // Parse it first, to go by its interface name.
     let mut place = path;
     if path.starts_with("/dev") {
-        let (config, _) = loader::parse(text, path, &environment)?;
+        let (config, _) = loader::parse(text, path, &environment, deployment)?;
         place = place_of(path, &config);
     }
 
     environment.service = Unit::find(place).as_ref().map(Unit::user);
-    loader::parse(text, path, &environment)
+    loader::parse(text, path, &environment, deployment)
 }
 
 /// Returns a warning if the `[[peer]]` blocks of two machines disagree on their preshared key. Each
@@ -321,12 +349,16 @@ fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
 
 /// Returns the error that hushwire would report because it lacks the capabilities to enter the
 /// configured network namespace.
-fn missing_privilege(config: &Config, place: &Path, running: Option<&Status>) -> Option<String> {
+fn missing_privilege(
+    config: &Config,
+    place: &Path,
+    running: Option<&Status>,
+) -> Option<process::Error> {
     let given = match running {
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
         None => Unit::find(place).and_then(|unit| unit.capabilities()),
     };
-    netns_capabilities(config, &given?).err().map(|error| error.to_string())
+    netns_capabilities(config, &given?).err()
 }
 
 /// Returns the path at which the service will read a configuration. A configuration from standard
@@ -340,7 +372,7 @@ fn place_of<'a>(path: &'a Path, config: &Config) -> &'a Path {
     if is_for_default { place } else { path }
 }
 
-fn summary(config: &Config, keys: &Keys) -> String {
+fn summary(config: &Config, keys: &Keys, deployment: &Deployment) -> String {
     let interface = &config.interface;
     let mtu = match interface.mtu {
         Mtu::Auto => "auto".to_owned(),
@@ -356,7 +388,7 @@ fn summary(config: &Config, keys: &Keys) -> String {
     text += &row("public key", keys.private.public_key());
     text += &row("interface", format_args!("{}, mtu {mtu}", interface.name));
     text += &row("address", list(&interface.address));
-    text += &describe_behind(interface);
+    text += &describe_behind(interface, deployment);
     let tcp = interface.tcp_ports.iter().map(|port| format!(", TCP {port}")).collect::<String>();
     text += &row("port", format_args!("{}{tcp}", interface.listen_port));
 
@@ -397,14 +429,14 @@ fn row(label: &str, text: impl Display) -> String {
 }
 
 /// Returns the networks behind this machine, and any missing sysctl that forwarding to them needs.
-fn describe_behind(interface: &Interface) -> String {
+fn describe_behind(interface: &Interface, deployment: &Deployment) -> String {
     if interface.behind.is_empty() {
         return String::new();
     }
 
     let mut text = list(&interface.behind);
     for setting in missing_forwarding(interface) {
-        let advice = sysctl::advice(&format!("{setting}=1"));
+        let advice = sysctl_fix(&format!("{setting}=1"), deployment);
         text += &format!("; to forward packets there, {advice}");
     }
     row("behind", text)

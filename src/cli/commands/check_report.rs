@@ -15,6 +15,7 @@ use crate::alertmanager::standing::{Standing, Target};
 use crate::config::model::{Config, Keys};
 use crate::config::strict::Strict;
 use crate::config::{Netns, parser};
+use crate::deployment::Deployment;
 use crate::doctor::drift::Drift;
 use crate::overlay;
 use crate::process::LastKnownGood;
@@ -54,7 +55,7 @@ pub(super) fn report(
         },
         "member": {
             "state": state,
-            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit)})),
+            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit, &Deployment::Host)})),
             "awaits_peers": awaits_peers,
             "peers_outside": peers_outside,
             "launcher": process.is_some_and(|it| it.launch_mode().is_some()),

@@ -10,7 +10,8 @@ use super::{Environment, Failure, check, interface_name, outages, start_command}
 use crate::cli::Running;
 use crate::config;
 use crate::config::loader;
-use crate::doctor::{self, Entry, Finding, Outcome, Pod, Sources, Verdict};
+use crate::deployment::Deployment;
+use crate::doctor::{self, Entry, Finding, Outcome, Sources, Verdict};
 use crate::text::wrap;
 
 /// Diagnose why gossip fails, and suggest a fix
@@ -52,11 +53,17 @@ pub(crate) struct DoctorArgs {
 pub(super) fn run(
     arguments: &DoctorArgs,
     environment: &Environment,
-    pod: Option<&Pod>,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     if !arguments.at.is_empty() {
-        return outages::run(&arguments.at.join(" "), &arguments.running, arguments.json, out);
+        return outages::run(
+            &arguments.at.join(" "),
+            &arguments.running,
+            deployment,
+            arguments.json,
+            out,
+        );
     }
 
     // Do not fail on an unreadable file here: one of the checks reports it.
@@ -65,11 +72,12 @@ pub(super) fn run(
         interface: interface.as_deref().unwrap_or(config::DEFAULT_NAME),
         path: arguments.running.file.path(),
         state_directory: environment.state_directory.as_deref(),
+        deployment,
         start_command,
-        load: &|path| check::load(path, environment),
-        parse: &|text, path| loader::parse(text, path, &environment.config),
+        load: &|path| check::load(path, environment, deployment),
+        parse: &|text, path| loader::parse(text, path, &environment.config, deployment),
     };
-    let entries = doctor::run(&sources, pod).map_err(Failure::failed)?;
+    let entries = doctor::run(&sources).map_err(Failure::failed)?;
 
     let text = match arguments.json {
         true => to_json(&entries).map_err(Failure::failed)? + "\n",

@@ -18,8 +18,9 @@ use crate::alertmanager::launch::launcher::{Launcher, shell_line};
 use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::{ConfigFile, seconds};
+use crate::deployment::Deployment;
 use crate::process::LastKnownGood;
-use crate::sys::{file, platform};
+use crate::sys::file;
 
 /// Run an Alertmanager on the overlay
 ///
@@ -101,6 +102,7 @@ pub(crate) struct InstallLauncherArgs {
 pub(super) fn run(
     arguments: &ExecArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     #[expect(clippy::disallowed_methods, reason = "the command is found as `execvp` finds it")]
@@ -131,6 +133,7 @@ pub(super) fn run(
             published: published.collect(),
             config: config.to_owned(),
         },
+        deployment: deployment.clone(),
         migration: arguments.migrate,
         replaces_peer_name: arguments.replace_peer_name,
         adds_timers: !arguments.no_timers,
@@ -145,7 +148,7 @@ pub(super) fn run(
         return Ok(writeln!(out, "{command}")?);
     }
 
-    let is_trial = (launcher.invocation.wrapper.is_none() || platform::is_under_run())
+    let is_trial = (launcher.invocation.wrapper.is_none() || deployment.is_run())
         && arguments.command.last().is_some_and(|word| word == "--version");
     // Do not wait for the overlay if the program is missing, or only prints its version.
     let error = if is_missing(launcher.program(), &search_path) {

@@ -21,6 +21,7 @@ use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
 use crate::config::strict::Strict;
 use crate::config::{self, Host, PeerEndpoint, Protocol, ValueError, network, parser, values};
+use crate::deployment::Deployment;
 use crate::overlay;
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
@@ -148,7 +149,11 @@ fn endpoint(text: &str) -> Result<String, ValueError> {
     text.parse::<PeerEndpoint>().map(|_| text.to_owned())
 }
 
-pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &InitArgs,
+    deployment: &Deployment,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
     let config = arguments.file.path();
     let directory = parent_directory(config);
     let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
@@ -198,7 +203,7 @@ pub(super) fn run(arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failu
         );
         notes += &comment(&format!("note: {note}"));
     }
-    if let Some(warning) = strict_warning(arguments, &text, config) {
+    if let Some(warning) = strict_warning(arguments, &text, config, deployment) {
         // This is only a note, because `strict` blocks nothing until hushwire starts with this
         // file.
         notes += &comment(&format!("note: {warning}"));
@@ -260,11 +265,16 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
 
 /// Returns a warning if `--strict` is given although Alertmanager is in a live cluster. `text` is
 /// the configuration that was printed.
-fn strict_warning(arguments: &InitArgs, text: &str, path: &Path) -> Option<String> {
+fn strict_warning(
+    arguments: &InitArgs,
+    text: &str,
+    path: &Path,
+    deployment: &Deployment,
+) -> Option<String> {
     let strict = Strict::Users(vec![arguments.strict.clone()?]);
     // Parsing fails if the arguments conflict with each other. `hushwire check` reports that later.
     let printed = parser::parse_for_all(text, path).ok()?;
-    live_cluster::warning(&Config { strict, ..printed })
+    live_cluster::warning(&Config { strict, ..printed }, deployment)
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.

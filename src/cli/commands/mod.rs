@@ -43,7 +43,8 @@ use tracing::Level;
 use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::control::uapi::ClientError;
-use crate::doctor::{Pod, supervised};
+use crate::deployment::{Advice, Deployment, Machine};
+use crate::doctor::supervised;
 use crate::process::unit::{self, Unit};
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::sys::journal;
@@ -92,42 +93,43 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command to completion. `pod` is the Kubernetes pod of this process, if there is
-    /// one.
+    /// Runs the command to completion.
     pub(crate) fn run(
         &self,
         environment: &Environment,
-        pod: Option<&Pod>,
+        deployment: &Deployment,
         out: &mut dyn Write,
     ) -> Result<(), Failure> {
         match self {
-            Self::Up(arguments) => up::run(arguments, environment),
-            Self::DockerPlugin(arguments) => up::run_docker_plugin(arguments, environment),
-            Self::Worker(_) => up::run_worker(environment),
+            Self::Up(arguments) => up::run(arguments, environment, deployment),
+            Self::DockerPlugin(arguments) => {
+                up::run_docker_plugin(arguments, environment, deployment)
+            }
+            Self::Worker(_) => up::run_worker(environment, deployment),
             Self::Resolve(arguments) => resolve::run(arguments, environment, out),
             Self::Container(arguments) => container::run(arguments),
             Self::Firewall(arguments) => firewall::run(arguments, environment, out),
-            Self::Check(arguments) => check::run(arguments, environment, out),
-            Self::Reload(arguments) => reload::run(arguments, environment, out),
-            Self::Status(arguments) => status::run(arguments, environment, out),
-            Self::Wait(arguments) => wait::run(arguments, environment, out),
-            Self::Doctor(arguments) => doctor::run(arguments, environment, pod, out),
-            Self::Init(arguments) => init::run(arguments, out),
+            Self::Check(arguments) => check::run(arguments, environment, deployment, out),
+            Self::Reload(arguments) => reload::run(arguments, environment, deployment, out),
+            Self::Status(arguments) => status::run(arguments, environment, deployment, out),
+            Self::Wait(arguments) => wait::run(arguments, environment, deployment, out),
+            Self::Doctor(arguments) => doctor::run(arguments, environment, deployment, out),
+            Self::Init(arguments) => init::run(arguments, deployment, out),
             Self::AlertmanagerFlags(arguments) => {
-                alertmanager_flags::run(arguments, environment, out)
+                alertmanager_flags::run(arguments, environment, deployment, out)
             }
             Self::Genkey(arguments) => keys::genkey(arguments, out),
             Self::Pubkey(_) => keys::pubkey(out),
             Self::Genpsk(arguments) => keys::genpsk(arguments, out),
-            Self::Exec(arguments) => exec::run(arguments, environment, out),
+            Self::Exec(arguments) => exec::run(arguments, environment, deployment, out),
             Self::Attach(arguments) => attach::attach(arguments, environment, out),
             Self::Detach(arguments) => attach::detach(arguments, environment, out),
             Self::InitSite(arguments) => init_site::run(arguments, out),
             Self::MaintainerScript(script) => package::run(script, environment, out),
             Self::DecodeInSandbox(arguments) => decode::run(arguments, out),
             Self::InstallLauncher(arguments) => exec::install_launcher(arguments, out),
-            Self::Run(arguments) => run::run(arguments, environment),
-            Self::CheckBeforeRun(arguments) => trial::run(arguments, environment),
+            Self::Run(arguments) => run::run(arguments, environment, deployment),
+            Self::CheckBeforeRun(arguments) => trial::run(arguments, environment, deployment),
         }
     }
 }
@@ -240,12 +242,19 @@ fn start_command_by(file: &Path, verb: &str) -> String {
     }
 }
 
-/// Returns the failure to reach hushwire, with the command that starts it.
-fn unanswered(error: ClientError, running: &Running) -> Failure {
-    if matches!(error, ClientError::NotRunning { .. })
-        && let Some(advice) = supervised::missing_tunnel(running.file.path())
-    {
-        return Failure::failed(advice);
+/// Returns the failure to reach hushwire, with its fix.
+fn unanswered(error: ClientError, running: &Running, deployment: &Deployment) -> Failure {
+    if let ClientError::NotRunning { interface, .. } = &error {
+        if let Some(advice) = Advice::StartTunnel.words(deployment, Machine::This) {
+            let problem = match deployment.is_run() {
+                true => supervised::NOT_STARTED.to_owned(),
+                false => format!("no hushwire runs for interface {interface}"),
+            };
+            return Failure::failed(format_args!("{problem}; `hushwire doctor` or {advice}"));
+        }
+        if let Some((problem, fix)) = supervised::in_container(running.file.path()) {
+            return Failure::failed(format_args!("{problem}; {fix}"));
+        }
     }
 
     let error = error.with_start(|| start_command(running.file.path()));
@@ -259,7 +268,7 @@ fn unanswered(error: ClientError, running: &Running) -> Failure {
 /// Returns the name of the interface from the arguments, else from the configuration, else `hush0`.
 ///
 /// A missing configuration file is an error only if `--config` has named it.
-fn interface_name(running: &Running) -> Result<String, Failure> {
+pub(super) fn interface_name(running: &Running) -> Result<String, Failure> {
     if let Some(name) = &running.interface {
         return Ok(name.clone());
     }

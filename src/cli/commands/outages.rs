@@ -8,6 +8,7 @@ use super::{Failure, interface_name, unanswered};
 use crate::cli::Running;
 use crate::cli::render::outages::{render, verdict};
 use crate::control::uapi::{fetch_outages, fetch_status};
+use crate::deployment::Deployment;
 use crate::health::outages::report::{OutageReport, Window};
 use crate::text::time::{self, TimeArg};
 
@@ -28,6 +29,7 @@ twice\" in /usr/share/doc/hushwire/troubleshooting/README.md
 pub(super) fn run(
     given: &str,
     running: &Running,
+    deployment: &Deployment,
     as_json: bool,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
@@ -36,7 +38,7 @@ pub(super) fn run(
     TimeArg::parse(given).map_err(invalid)?;
 
     let interface = interface_name(running)?;
-    let unanswered = |error| unanswered(error, running);
+    let unanswered = |error| unanswered(error, running, deployment);
     let now = fetch_status(&interface).map_err(unanswered)?.time as u64;
 
     // A container image has no zone files, so `TZ` may name a zone that cannot be found.

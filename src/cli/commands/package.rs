@@ -17,6 +17,7 @@ use crate::alertmanager::install::uninstall;
 use crate::alertmanager::membership::Membership;
 use crate::cli::DEFAULT_CONFIG;
 use crate::config::loader;
+use crate::deployment::Deployment;
 use crate::overlay;
 use crate::process::LastKnownGood;
 use crate::process::unit::{hooks, package};
@@ -69,7 +70,8 @@ pub(super) fn run(
 /// with the last good one.
 fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
     let path = package::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into());
-    let Err(failure) = check::check_file(&path, environment, &mut io::sink()) else {
+    let Err(failure) = check::check_file(&path, environment, &Deployment::Host, &mut io::sink())
+    else {
         return Ok(());
     };
 
@@ -78,14 +80,15 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
     environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
     let copy = LastKnownGood::of(&path, None);
     // If the copy fails too, report the file's errors, which are the ones to fix.
-    check::check_file(copy.path(), &environment, &mut io::sink()).map_err(|_| failure)
+    check::check_file(copy.path(), &environment, &Deployment::Host, &mut io::sink())
+        .map_err(|_| failure)
 }
 
 /// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
     let loaded = read_or_last_known_good(path, environment, |text| {
-        loader::parse(text, path, &environment.config)
+        loader::parse(text, path, &environment.config, &Deployment::Host)
     });
     let config = match loaded {
         Ok((config, _)) => config,

@@ -14,12 +14,12 @@ use clap::Args;
 use super::daemon::Daemon;
 use super::{Environment, Failure, check, interface_name, is_same_file, remark, unanswered};
 use crate::alertmanager::live_cluster;
-use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
 use crate::config::{loader, parser};
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
+use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::process::unit::{Unit, hooks};
@@ -51,6 +51,7 @@ pub(crate) struct ReloadArgs {
 pub(super) fn run(
     arguments: &ReloadArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.running.file.path();
@@ -61,8 +62,8 @@ pub(super) fn run(
         .filter(|unit| matches!(&running, Ok(Some(running)) if unit.has_new_key(running.pid)));
     let loaded = match &renewed {
         // Ignore the environment, which can point to systemd's outdated copies of the keys.
-        Some(_) => check::load(path, &Environment::default()),
-        None => loader::load(path, &environment.config),
+        Some(_) => check::load(path, &Environment::default(), deployment),
+        None => loader::load(path, &environment.config, deployment),
     };
     if loaded.is_err()
         && has_errors_for_all(path)
@@ -74,7 +75,7 @@ pub(super) fn run(
     }
     let (config, keys) = loaded?;
     let running = running.map_err(Failure::failed)?;
-    check::warn_of_file(&config, environment);
+    check::warn_of_file(&config, environment, deployment);
 
     if let Some(unit) = renewed {
         writeln!(out, "{}.service restarts with the new key", unit.name)?;
@@ -85,7 +86,8 @@ pub(super) fn run(
 
     // The file may have a new name for the interface.
     let before = running_interface(&arguments.running, &config.interface.name, running);
-    let status = fetch_patiently(&before).map_err(|error| unanswered(error, &arguments.running))?;
+    let status = fetch_patiently(&before)
+        .map_err(|error| unanswered(error, &arguments.running, deployment))?;
     let present = status.configuration.map(|configuration| configuration.path);
     if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
         return Err(Failure::failed(format_args!(
@@ -98,7 +100,7 @@ pub(super) fn run(
 
     // Look for a live cluster before the reload. Once `strict` is on, the members soon stop listing
     // each other.
-    let pending = live_cluster::PendingWarning::start(&config);
+    let pending = live_cluster::PendingWarning::start(&config, deployment);
     let outcome = request_reload(&before).map_err(Failure::failed)?;
     if let Some(warning) = pending.finish() {
         remark(format_args!("warning: {warning}"));
@@ -113,7 +115,7 @@ pub(super) fn run(
         // unit's next `ExecReload=` creates the link.
         let _ = hooks::link_service_sockets(Path::new("/"));
     }
-    print_problems(name, &keys);
+    print_problems(name, &keys, deployment);
 
     match outcome {
         ReloadOutcome::Done => Ok(writeln!(out, "{name} reloaded")?),
@@ -124,14 +126,13 @@ pub(super) fn run(
 }
 
 /// Prints what the operator still has to do after a reload.
-fn print_problems(interface: &str, keys: &Keys) {
+fn print_problems(interface: &str, keys: &Keys, deployment: &Deployment) {
     // Ignore errors: the reload's outcome does not depend on the warnings, and `hushwire status`
     // shows them too.
     let Ok(status) = fetch_state(interface) else { return };
 
-    // Under `hushwire run`, the tunnel reads the key file itself, and has no service.
-    if status.interface.public_key != keys.private.public_key().to_string()
-        && !Supervisor::is_any_here()
+    // Only the service has copies of the keys. Elsewhere, the tunnel reads the key file itself.
+    if status.interface.public_key != keys.private.public_key().to_string() && deployment.is_host()
     {
         remark("hushwire: this machine has a new key, which requires `systemctl restart hushwire`");
     }

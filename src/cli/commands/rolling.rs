@@ -21,6 +21,7 @@ use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::systemd::Service;
 use crate::config::model::Config;
 use crate::control::uapi::ClientError;
+use crate::deployment::Deployment;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::text::{self, shell};
@@ -93,7 +94,9 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
             left_when_seen = Some(left);
         }
         match cluster.exception {
-            Some(exception) => Err(NotJoined::Never(exception.advice(&shell::quote(name)))),
+            Some(exception) => {
+                Err(NotJoined::Never(exception.advice(&shell::quote(name), &Deployment::Host)))
+            }
             None => check_with_running(&mut check, for_all, left).map(|_| true),
         }
     });

@@ -15,8 +15,8 @@ use super::up::DaemonArgs;
 use super::{Environment, Failure, remark};
 use crate::alertmanager::flags::Migration;
 use crate::cli::{environment, seconds};
+use crate::deployment::{Deployment, NOT_ROOT_FIX, RUN_VARIABLE};
 use crate::process::{LastKnownGood, supervisor};
-use crate::sys::platform::{NOT_ROOT_FIX, RUN_VARIABLE};
 use crate::sys::user::User;
 use crate::sys::{sandbox, signals, spawn};
 
@@ -78,10 +78,14 @@ pub(crate) struct RunArgs {
     command: Vec<OsString>,
 }
 
-pub(super) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &RunArgs,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(), Failure> {
     let user = arguments.target_user()?;
     let mut launcher = arguments.launcher();
-    spawn::drop_privileges_in(&mut launcher, user.as_ref());
+    supervisor::grant::run_as(&mut launcher, user.as_ref(), deployment);
     let problem = missing_privilege(user.as_ref());
 
     if arguments.command.last().is_some_and(|word| word == "--version") {
@@ -98,7 +102,7 @@ pub(super) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     let directory = arguments.state_directory.as_ref().or(environment.state_directory.as_ref());
     let state = LastKnownGood::of(arguments.daemon.file.path(), directory.map(Path::new));
     let Err(error) =
-        supervisor::run(arguments.up(), launcher, &state.path().with_extension("lock"));
+        supervisor::run(arguments.up(), launcher, &state.path().with_extension("lock"), deployment);
     Err(launch_failure(&error))
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::{Environment, Failure, read_or_last_known_good};
 use crate::config::model::Config;
 use crate::config::{self, loader};
+use crate::deployment::Deployment;
 use crate::health::status::Status;
 
 /// The configuration as it was last read.
@@ -32,6 +33,7 @@ impl RunningConfig {
         status: &Status,
         option: &str,
         environment: &Environment,
+        deployment: &Deployment,
     ) -> Result<(&Config, bool), Failure> {
         let Some(running) = &status.configuration else {
             let text = format!("{option} needs a configuration file, and this interface has none");
@@ -44,7 +46,8 @@ impl RunningConfig {
             public_key: status.interface.public_key.clone(),
         };
         let read = || {
-            let parse = |text: &str| loader::parse(text, &running.path, &environment.config);
+            let parse =
+                |text: &str| loader::parse(text, &running.path, &environment.config, deployment);
             read_or_last_known_good(&running.path, environment, parse).map(|(config, _)| config)
         };
 

@@ -11,17 +11,16 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
-use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster;
-use crate::alertmanager::observe::supervised::Supervisor;
 use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
 use crate::config::parser;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
+use crate::deployment::Deployment;
 use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
-use crate::doctor::{OverlayNetns, container};
+use crate::doctor::{OverlayNetns, launcher};
 use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Refused, Status};
 use crate::health::warning::{Kind, Outside};
@@ -67,13 +66,15 @@ pub(crate) struct StatusArgs {
 pub(super) fn run(
     arguments: &StatusArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
-    let status = fetch_state(&interface).map_err(|error| unanswered(error, &arguments.running))?;
-    let text = format_status(&status, arguments, environment)?;
+    let status = fetch_state(&interface)
+        .map_err(|error| unanswered(error, &arguments.running, deployment))?;
+    let text = format_status(&status, arguments, environment, deployment)?;
     if arguments.watch {
-        return watch(text, &interface, arguments, environment, out);
+        return watch(text, &interface, arguments, environment, deployment, out);
     }
 
     out.write_all(text.as_bytes())?;
@@ -99,6 +100,7 @@ fn watch(
     interface: &str,
     arguments: &StatusArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     // Clear the screen and go to its first line (ECMA-48: ED 2, CUP).
@@ -118,7 +120,7 @@ fn watch(
         // Continue after an error: hushwire may be restarting.
         let error = match fetch_state(interface) {
             Ok(status) => {
-                text = format_status(&status, arguments, environment)?;
+                text = format_status(&status, arguments, environment, deployment)?;
                 last_error.clear();
                 continue;
             }
@@ -143,9 +145,10 @@ fn format_status(
     status: &DaemonState,
     arguments: &StatusArgs,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Result<String, Failure> {
     if !arguments.json {
-        return Ok(render(status, &local_warnings(status, environment)));
+        return Ok(render(status, &local_warnings(status, environment, deployment)));
     }
 
     let mut value = legacy_fields::to_json(status).map_err(Failure::failed)?;
@@ -188,20 +191,25 @@ fn cluster_json(state: &ClusterState) -> Value {
 
 /// Returns the warnings that this command must find itself, from files, processes and kernel
 /// counters that the daemon does not read.
-fn local_warnings(status: &DaemonState, environment: &Environment) -> Vec<String> {
+fn local_warnings(
+    status: &DaemonState,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Vec<String> {
     let mut kinds = status.warnings.iter().map(|warning| warning.kind);
     let is_outside =
         kinds.any(|kind| matches!(kind, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
 
-    let fix = is_outside.then(|| outside_fix(status)).flatten();
+    let fix = is_outside.then(|| outside_fix(status, deployment)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }
 
 /// Returns how an Alertmanager outside the overlay gets onto it.
-fn outside_fix(status: &Status) -> Option<String> {
-    // Beside `hushwire run`, there is nothing to attach.
-    if Supervisor::is_any_here() {
+fn outside_fix(status: &Status, deployment: &Deployment) -> Option<String> {
+    // `hushwire run` always has the launcher. The daemon's warning points to `doctor`, which knows
+    // the step of a move.
+    if deployment.is_run() {
         return None;
     }
 
@@ -210,14 +218,14 @@ fn outside_fix(status: &Status) -> Option<String> {
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = OverlayNetns::of(status, config.as_ref());
 
-    let fix = || container::launcher_fix(&status.interface, &netns).or_else(attach::explain);
-    let or_general = || fix().unwrap_or_else(|| attach::GENERAL_ADVICE.to_owned());
+    let fix = || launcher::fix(deployment, &status.interface, &netns);
+    let or_general = || fix().unwrap_or_else(|| launcher::GENERAL_FIX.to_owned());
     // Skip the advice about a live cluster while no container has the interface, because that
     // cluster may belong to another team.
     let config = config.filter(|_| status.interface.attached);
-    match config.and_then(|config| live_cluster::advice(&config, or_general)) {
-        Some(live_cluster::Advice::Member(advice)) => Some(advice),
-        Some(live_cluster::Advice::Guess(guess)) => {
+    match config.and_then(|config| live_cluster::next_step(&config, deployment, or_general)) {
+        Some(live_cluster::NextStep::Member(advice)) => Some(advice),
+        Some(live_cluster::NextStep::Guess(guess)) => {
             Some(fix().map(|fix| format!("{fix}. {guess}")).unwrap_or(guess))
         }
         None => fix(),

@@ -17,9 +17,9 @@ use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::config::{Netns, loader};
 use crate::control::uapi::{BindError, SOCKET_DIRECTORY};
+use crate::deployment::{Deployment, RUN_TMPFS};
 use crate::overlay;
 use crate::process::LastKnownGood;
-use crate::sys::platform::RUN_TMPFS;
 use crate::sys::{accounts, sandbox};
 
 /// Check that the tunnel of `run` would start
@@ -31,11 +31,15 @@ pub(crate) struct TrialArgs {
     uid: u32,
 }
 
-pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &TrialArgs,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(), Failure> {
     // Like the tunnel, these checks must not bypass file permissions.
     sandbox::drop_rights(CapabilitySet::NET_ADMIN | CapabilitySet::NET_BIND_SERVICE)
         .map_err(Failure::failed)?;
-    let (config, _) = loader::load(arguments.file.path(), &environment.config)?;
+    let (config, _) = loader::load(arguments.file.path(), &environment.config, deployment)?;
     for warning in &config.warnings {
         remark(warning);
     }
@@ -46,7 +50,7 @@ pub(super) fn run(arguments: &TrialArgs, environment: &Environment) -> Result<()
         device.err().map(|error| overlay::Error::NoTunDevice(error).to_string()),
         overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
         unwritable(Path::new(SOCKET_DIRECTORY), &format!("the tmpfs {RUN_TMPFS}")),
-        open_to_others(Path::new(SOCKET_DIRECTORY)),
+        open_to_others(Path::new(SOCKET_DIRECTORY), deployment),
         state.path().parent().and_then(|it| unwritable(it, "a writable volume there")),
         privileged_port(&config),
         other_namespace(&config),
@@ -65,9 +69,9 @@ fn unwritable(directory: &Path, mount: &str) -> Option<String> {
 }
 
 /// Returns a problem if other users may write to a directory, as they may to a tmpfs by default.
-fn open_to_others(directory: &Path) -> Option<String> {
+fn open_to_others(directory: &Path, deployment: &Deployment) -> Option<String> {
     let is_open = directory.metadata().ok()?.mode() & 0o022 != 0;
-    is_open.then(|| BindError::OpenDirectory(directory.to_owned()).to_string())
+    is_open.then(|| BindError::OpenDirectory(directory.to_owned()).describe(deployment))
 }
 
 /// Returns a problem if the tunnel lacks the capability to bind one of its ports.

@@ -4,8 +4,8 @@ use clap::Args;
 
 use super::{Environment, Failure};
 use crate::cli::{ConfigFile, LogLevel};
+use crate::deployment::Deployment;
 use crate::process::{self, Mode, Options, Service};
-use crate::sys::platform;
 
 /// Run the tunnel, in the foreground
 ///
@@ -103,11 +103,15 @@ impl DaemonArgs {
     }
 }
 
-pub(super) fn run(arguments: &UpArgs, environment: &Environment) -> Result<(), Failure> {
+pub(super) fn run(
+    arguments: &UpArgs,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(), Failure> {
     let mode = Mode {
         watch: (arguments.watch || arguments.sidecar).then(|| environment.config.clone()),
         is_sidecar: arguments.sidecar,
-        waits_for_fix: arguments.sidecar || platform::is_under_run(),
+        deployment: deployment.clone(),
     };
     run_parent(mode, arguments.daemon.options(environment), environment)
 }
@@ -115,9 +119,10 @@ pub(super) fn run(arguments: &UpArgs, environment: &Environment) -> Result<(), F
 pub(super) fn run_docker_plugin(
     arguments: &DockerPluginArgs,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Result<(), Failure> {
     let options = Options { docker_plugin: true, ..arguments.daemon.options(environment) };
-    run_parent(Mode::default(), options, environment)
+    run_parent(Mode { deployment: deployment.clone(), ..Mode::default() }, options, environment)
 }
 
 fn run_parent(mode: Mode, options: Options, environment: &Environment) -> Result<(), Failure> {
@@ -127,6 +132,9 @@ fn run_parent(mode: Mode, options: Options, environment: &Environment) -> Result
     process::run_as(mode, options, service).map_err(Failure::from)
 }
 
-pub(super) fn run_worker(environment: &Environment) -> Result<(), Failure> {
-    process::run_worker(&environment.config).map_err(Failure::from)
+pub(super) fn run_worker(
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(), Failure> {
+    process::run_worker_in(deployment, &environment.config).map_err(Failure::from)
 }

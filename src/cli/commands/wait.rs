@@ -18,6 +18,7 @@ use crate::cli::{Running, seconds};
 use crate::config::Netns;
 use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_state_within};
+use crate::deployment::Deployment;
 use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
@@ -109,11 +110,12 @@ fn count(text: &str) -> Result<usize, String> {
 pub(super) fn run(
     arguments: &WaitArgs,
     environment: &Environment,
+    deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let mut interface = interface_name(&arguments.running)?;
     let started = Instant::now();
-    let mut checks = Checks::new(arguments, environment);
+    let mut checks = Checks::new(arguments, environment, deployment);
     let mut has_found_daemon = false;
 
     loop {
@@ -133,7 +135,7 @@ pub(super) fn run(
         let status = match reply {
             Ok(status) => status,
             Err(error) if !retries || left().is_zero() => {
-                return Err(unanswered(error, &arguments.running));
+                return Err(unanswered(error, &arguments.running, deployment));
             }
             Err(_) => {
                 sleep(INTERVAL.min(left()));
@@ -168,6 +170,7 @@ pub(super) fn run(
 struct Checks<'a> {
     arguments: &'a WaitArgs,
     environment: &'a Environment,
+    deployment: &'a Deployment,
     config: RunningConfig,
     tunnels: TunnelCheck,
     join: JoinCheck,
@@ -180,13 +183,18 @@ struct Checks<'a> {
 }
 
 impl<'a> Checks<'a> {
-    fn new(arguments: &'a WaitArgs, environment: &'a Environment) -> Self {
+    fn new(
+        arguments: &'a WaitArgs,
+        environment: &'a Environment,
+        deployment: &'a Deployment,
+    ) -> Self {
         Self {
             arguments,
             environment,
+            deployment,
             config: RunningConfig::default(),
             tunnels: TunnelCheck::with_label(arguments.label.clone()),
-            join: JoinCheck::with_label(arguments.label.clone()),
+            join: JoinCheck::new(arguments.label.clone(), deployment.clone()),
             cluster: None,
             progress: Progress::default(),
             joined: None,
@@ -219,7 +227,8 @@ impl<'a> Checks<'a> {
             return Ok(());
         };
 
-        let (config, is_new) = self.config.refresh(status, option, self.environment)?;
+        let (config, is_new) =
+            self.config.refresh(status, option, self.environment, self.deployment)?;
         if is_new {
             self.is_strict = config.is_strict();
             self.tunnels.restart();

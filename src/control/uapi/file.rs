@@ -14,66 +14,79 @@ use rustix::process::geteuid;
 
 use super::SOCKET_DIRECTORY;
 use super::directory::{bind_path, connect_path, is_served, listen_path};
-use crate::sys::platform::{self, RUN_TMPFS};
+use crate::deployment::{Advice, Deployment, Machine};
 use crate::text::shell;
 
 /// The reason why a socket cannot be created.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", self.describe(&Deployment::Unknown))]
 pub enum BindError {
     /// Another process listens on the path.
-    #[error("another process serves {0}; stop that process, or choose another interface name")]
     InUse(PathBuf),
     /// The path is a file of another type.
-    #[error("{0} is not a socket; move it away, because hushwire creates its socket there")]
     NotASocket(PathBuf),
     /// Other users may write to the directory, and could replace our socket with their own.
-    #[error("other users may write to {0}; {fix}", fix = fix_for_open_directory(.0))]
     OpenDirectory(PathBuf),
-    #[error("cannot listen on {0}: {reason}", reason = with_fix(.0, .1))]
     System(PathBuf, io::Error),
 }
 
-/// Returns the text of an error, followed by its fix if there is one.
-fn with_fix(path: &Path, error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::PermissionDenied => format!("{error}; {}", fix_for_denial(path)),
-        io::ErrorKind::ReadOnlyFilesystem => {
-            format!("{error}; {}", tmpfs_fix())
+impl BindError {
+    /// Returns the error with its fix, if there is one.
+    pub(crate) fn describe(&self, deployment: &Deployment) -> String {
+        match self {
+            Self::InUse(path) => format!(
+                "another process serves {}; stop that process, or choose another interface name",
+                path.display()
+            ),
+            Self::NotASocket(path) => format!(
+                "{} is not a socket; move it away, because hushwire creates its socket there",
+                path.display()
+            ),
+            Self::OpenDirectory(directory) => {
+                let word = shell::quote(directory);
+                let chmod = format!("run `chmod go-w {word}`");
+                let fix = Advice::ProtectSocketDirectory(&word).or(deployment, chmod);
+                format!("other users may write to {}; {fix}", directory.display())
+            }
+            Self::System(path, error) => {
+                let problem = format!("cannot listen on {}: {error}", path.display());
+                let fix = match error.kind() {
+                    io::ErrorKind::PermissionDenied => fix_for_denial(path, deployment),
+                    io::ErrorKind::ReadOnlyFilesystem => tmpfs_fix(deployment),
+                    _ => return problem,
+                };
+                format!("{problem}; {fix}")
+            }
         }
-        _ => error.to_string(),
     }
 }
 
-fn tmpfs_fix() -> String {
-    let tmpfs = if platform::is_under_run() { RUN_TMPFS } else { "/var/run" };
-    format!("in a container, add `--tmpfs {tmpfs}`")
-}
-
-fn fix_for_open_directory(directory: &Path) -> String {
-    let chmod = format!("run `chmod go-w {}`", shell::quote(directory));
-    if platform::is_under_run() {
-        return format!("{chmod}, or give a container's tmpfs a mode, as in {RUN_TMPFS}");
-    }
-    chmod
+fn tmpfs_fix(deployment: &Deployment) -> String {
+    Advice::MountSocketDirectory.or(deployment, "in a container, add `--tmpfs /var/run`")
 }
 
 /// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
 /// has dropped the capability to bypass file permissions.
-fn fix_for_denial(path: &Path) -> String {
+fn fix_for_denial(path: &Path, deployment: &Deployment) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
     match fs::metadata(directory).map(|found| found.uid()) {
         Ok(owner) if owner == user.as_raw() => {
             format!("run `chmod u+rwx {}`", shell::quote(directory))
         }
-        Ok(owner) if user.is_root() => format!(
-            "{} belongs to user {owner}, such as that of the systemd service: start hushwire with \
-             `systemctl start hushwire`",
-            directory.display()
-        ),
+        Ok(owner) if user.is_root() => {
+            let problem = format!("{} belongs to user {owner}", directory.display());
+            match Advice::OwnSocketDirectory.words(deployment, Machine::This) {
+                Some(fix) => format!("{problem}: {fix}"),
+                None => format!(
+                    "{problem}, such as that of the systemd service: start hushwire with \
+                     `systemctl start hushwire`"
+                ),
+            }
+        }
         // The directory is missing, and root could not create it. That happens under podman, which
         // gives a container's root directory the mode 0555.
         Err(_) if user.is_root() => {
-            format!("create {}; {}", shell::quote(directory), tmpfs_fix())
+            format!("create {}; {}", shell::quote(directory), tmpfs_fix(deployment))
         }
         _ => "run this as root".to_owned(),
     }

@@ -24,6 +24,7 @@ use super::service::Service;
 use super::sockets::Sockets;
 use crate::alertmanager::observe::sockets;
 use crate::config::model::Config;
+use crate::deployment::Deployment;
 use crate::health::status::{ConfigurationStatus, ParentStatus};
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::{JoinSignal, NetnsTarget, Reconciler};
@@ -82,7 +83,12 @@ pub(super) struct Active {
 
 impl Active {
     /// Puts a first configuration into service, without a worker yet.
-    pub(super) fn new(current: Generation, overlay: ManagedOverlay, is_sidecar: bool) -> Self {
+    pub(super) fn new(
+        current: Generation,
+        overlay: ManagedOverlay,
+        is_sidecar: bool,
+        deployment: &Deployment,
+    ) -> Self {
         let mut active = Self {
             worker: None,
             overlay,
@@ -97,7 +103,7 @@ impl Active {
             route_conflicts: None,
             member: MemberWatch::default(),
             exit: ExitWatch::default(),
-            exposure: Exposure::default(),
+            exposure: Exposure::new(deployment.clone()),
             lacks_socket_list: false,
         };
 
@@ -374,7 +380,9 @@ impl Active {
             true => self.exposure.warning_after_refused_gossip(),
             false => self.exposure.warning(),
         };
-        found.extend(exposure.or_else(|| has_strays.then(|| Outside::StrayMember.into())));
+        found.extend(
+            exposure.or_else(|| has_strays.then(|| self.exposure.warn_of(Outside::StrayMember))),
+        );
 
         self.conflicts.update(found, misrouted);
         self.scans.on_scan();

@@ -7,6 +7,7 @@ use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::strict::{self, Confinement};
 use crate::config::model::Config;
 use crate::config::strict::Strict;
+use crate::deployment::Deployment;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::Confined;
 
@@ -32,6 +33,7 @@ impl NamespaceSockets {
 
 #[derive(Default)]
 pub(super) struct Exposure {
+    deployment: Deployment,
     /// The sockets for which the rules were last derived.
     observed: Option<NamespaceSockets>,
     /// The socket cookies of the listeners that already existed when hushwire started.
@@ -49,6 +51,14 @@ pub(super) struct Exposure {
 }
 
 impl Exposure {
+    pub(super) fn new(deployment: Deployment) -> Self {
+        Self { deployment, ..Self::default() }
+    }
+
+    pub(super) fn warn_of(&self, outside: Outside) -> Warning {
+        Warning::outside(outside, &self.deployment)
+    }
+
     /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket
     /// has changed.
     pub(super) fn update(
@@ -101,7 +111,7 @@ impl Exposure {
         let sockets = observed.of_member();
         let is_elsewhere = observed.there.is_some();
         if !is_elsewhere && sockets.gossiping().any(|socket| strict::is_outdated(socket.address)) {
-            return Some(Outside::OutdatedAddress.into());
+            return Some(self.warn_of(Outside::OutdatedAddress));
         }
 
         if let Some(socket) = strict::outside_overlays(sockets, config).first() {
@@ -109,8 +119,8 @@ impl Exposure {
             let is_earlier = self.earlier.iter().flatten().any(|cookie| *cookie == socket.cookie);
             return Some(match is_confined {
                 true if is_earlier => Warning::not_attached_yet(),
-                true => Outside::CutOff.into(),
-                false => Outside::Plaintext.into(),
+                true => self.warn_of(Outside::CutOff),
+                false => self.warn_of(Outside::Plaintext),
             });
         }
 
@@ -148,7 +158,7 @@ impl Exposure {
         let is_unexplained =
             self.warning.as_ref().is_none_or(|known| *known == Warning::not_attached_yet());
         if self.is_member_replaced && is_unexplained {
-            return Some(Outside::CutOff.into());
+            return Some(self.warn_of(Outside::CutOff));
         }
         self.warning.clone()
     }

@@ -64,6 +64,7 @@ use crate::alertmanager::membership::Membership;
 use crate::config::model::Config;
 use crate::config::{self, Mtu};
 use crate::container::driver::{self, Endpoint};
+use crate::deployment::Deployment;
 use crate::health::status::ParentStatus;
 use crate::overlay::{self, NetnsTarget, Overlay};
 use crate::process::channel::{FromWorker, ToWorker};
@@ -130,9 +131,7 @@ pub(crate) struct Mode {
     pub(crate) watch: Option<config::Environment>,
     /// True if the network namespace is Alertmanager's own.
     pub(crate) is_sidecar: bool,
-    /// True if a failed start is retried instead of ending the process, as in a sidecar, whose exit
-    /// would mark its pod as not ready.
-    pub(crate) waits_for_fix: bool,
+    pub(crate) deployment: Deployment,
 }
 
 /// Runs the tunnel until SIGTERM or SIGINT.
@@ -203,6 +202,9 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
 struct Parent {
     force_docker_plugin: bool,
     is_sidecar: bool,
+    deployment: Deployment,
+    /// True if a failed start is retried instead of ending the process, as in a sidecar, whose exit
+    /// would mark its pod as not ready.
     waits_for_fix: bool,
     is_watching: bool,
     source: ConfigSource,
@@ -236,7 +238,8 @@ impl Parent {
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
             is_sidecar: mode.is_sidecar,
-            waits_for_fix: mode.waits_for_fix,
+            waits_for_fix: mode.is_sidecar || mode.deployment.is_run(),
+            deployment: mode.deployment,
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
             blocked: BlockedPrefixes::new(&last_known_good),
@@ -264,7 +267,7 @@ impl Parent {
         let mut firewall = FirewallWatch::new();
         // Detect the exit of the container whose namespace we share. The worker does that too, but
         // a sidecar has no worker while it waits for a failed start to be fixed.
-        let mut netns = self.is_sidecar.then(NetnsWatcher::watch);
+        let mut netns = self.is_sidecar.then(|| NetnsWatcher::watch(&self.deployment));
         let timer = Timer::new()?;
         let mut exit_at = None;
 
@@ -426,11 +429,12 @@ impl Parent {
             return Err(error);
         }
 
-        self.startup.wait_for_fix(&error);
+        self.startup.wait_for_fix(error.describe(&self.deployment));
         Ok(())
     }
 
     fn refuse_reload(&mut self, error: &Error) {
+        let error = &error.describe(&self.deployment);
         error!("reload refused, nothing was changed:\n{error}");
         if let Some(active) = &mut self.active {
             active.refuse_reload(error, &mut self.service);
@@ -592,7 +596,7 @@ impl Parent {
                 .take()
                 .filter(|tun| config.docker_plugin || tun.name() == config.interface.name);
             let overlay = ManagedOverlay::new(declaration, tun);
-            self.active = Some(Active::new(next, overlay, self.is_sidecar));
+            self.active = Some(Active::new(next, overlay, self.is_sidecar, &self.deployment));
             return Ok(Replaced::default());
         };
 

@@ -211,8 +211,7 @@ impl Startup {
     }
 
     /// Records why the start has failed, and logs it if it is new.
-    pub(super) fn wait_for_fix(&mut self, error: &Error) {
-        let text = error.to_string();
+    pub(super) fn wait_for_fix(&mut self, text: String) {
         if self.failure.as_ref().is_none_or(|(logged, _)| *logged != text) {
             error!("cannot start, waiting for a fix:\n{text}");
         }

@@ -9,6 +9,7 @@
 //! It reads no key and no packet, and no failure of the tunnel makes it stop Alertmanager.
 #![expect(clippy::disallowed_methods, reason = "the supervisor measures its own timeouts")]
 
+pub(crate) mod grant;
 mod state_lock;
 mod tunnel;
 
@@ -28,8 +29,9 @@ use rustix::process::{
 use crate::alertmanager::launch::log::warn;
 use crate::alertmanager::launch::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::alertmanager::observe::discover::Process;
+use crate::deployment::Deployment;
 use crate::sys::signals::{self, Blocked};
-use crate::sys::{platform, spawn};
+use crate::sys::spawn;
 use tunnel::Tunnel;
 
 /// The signals that are forwarded in addition to those that the launcher handles.
@@ -53,7 +55,12 @@ const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 /// the lock file in the state directory.
 ///
 /// Returns only if the launcher cannot be started. No tunnel has run in that case.
-pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Result<Infallible> {
+pub(crate) fn run(
+    mut up: Command,
+    mut launcher: Command,
+    lock: &Path,
+    deployment: &Deployment,
+) -> io::Result<Infallible> {
     spawn::keep_exit_statuses();
     let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain(RARE_SIGNALS))?;
     spawn::supervise(signals.unblock_in(&mut up));
@@ -68,7 +75,7 @@ pub(crate) fn run(mut up: Command, mut launcher: Command, lock: &Path) -> io::Re
     supervisor.stop_rest_of_group();
     supervisor.stop_tunnel();
     // On a host, the children are the caller's business, and they outlive this process.
-    if platform::is_in_container() || getpid().is_init() {
+    if *deployment == (Deployment::Run { in_container: true }) || getpid().is_init() {
         supervisor.stop_other_children();
     }
     signals::exit_like(status)

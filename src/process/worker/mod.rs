@@ -30,6 +30,7 @@ use crate::control::uapi::{
     Change, Errno, PeerChange, ReloadOutcome, Reply, Request, TypedCall, TypedReply, render_get,
     with_label, with_second_keys,
 };
+use crate::deployment::Deployment;
 use crate::health::outages::log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::health::warning::Outside;
@@ -62,6 +63,11 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// # Errors
 /// [`Error`] if it cannot start or continue.
 pub fn run(environment: &Environment) -> Result<(), Error> {
+    run_in(&Deployment::Unknown, environment)
+}
+
+/// Like [`run`], with the advice for a deployment.
+pub(crate) fn run_in(deployment: &Deployment, environment: &Environment) -> Result<(), Error> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Error::Sandbox)?;
     // Set the process name. The parent runs /proc/self/exe, so `ps` and `ss` would show `exe`. A
     // failure is harmless.
@@ -72,7 +78,7 @@ pub fn run(environment: &Environment) -> Result<(), Error> {
         let _signals = Signals::listen()?;
         let stdin = io::stdin().as_fd().try_clone_to_owned();
         let link = stdin.and_then(Link::new).map_err(|error| Error::Start("the worker", error))?;
-        match Worker::start(link, environment).await? {
+        match Worker::start(link, environment, deployment).await? {
             Some((worker, notices)) => worker.run(notices).await,
             None => Ok(()),
         }
@@ -97,6 +103,7 @@ struct Worker {
     /// The state of the machine, as last published by the parent.
     state: State,
     config: Config,
+    deployment: Deployment,
     settings: Settings,
     handover: Handover,
     packets: Arc<Handle>,
@@ -117,6 +124,7 @@ impl Worker {
     async fn start(
         link: Link,
         environment: &Environment,
+        deployment: &Deployment,
     ) -> Result<Option<(Self, Notices)>, Error> {
         let lost = |error| Error::Start("the worker", error);
         let start = link.receive().await.map_err(lost)?;
@@ -127,7 +135,7 @@ impl Worker {
         };
 
         let text = read_config(text)?;
-        let (mut config, mut keys) = match loader::parse(&text, &path, environment) {
+        let (mut config, mut keys) = match loader::parse(&text, &path, environment, deployment) {
             Ok(read) => read,
             Err(errors) => {
                 link.send(&FromWorker::Refused(channel::errors(&errors)), &[]).map_err(lost)?;
@@ -198,6 +206,7 @@ impl Worker {
             parent,
             state: *state,
             config,
+            deployment: deployment.clone(),
             settings: Settings::new(settings.into()),
             handover,
             alarms: packets.watch(watchdog),
@@ -215,7 +224,7 @@ impl Worker {
     }
 
     async fn run(mut self, mut notices: Notices) -> Result<(), Error> {
-        let mut netns = NetnsWatcher::watch();
+        let mut netns = NetnsWatcher::watch(&self.deployment);
 
         // Reapply the changes of `wg set` that an earlier worker has accepted.
         for change in self.settings.changes() {
@@ -331,7 +340,9 @@ impl Worker {
                 self.state = *state;
                 let _ = self.poll().await;
                 if !had_strays && self.state.has(Outside::StrayMember) {
-                    self.monitor.log_members_outside(&self.config, &self.state).await;
+                    self.monitor
+                        .log_members_outside(&self.config, &self.state, &self.deployment)
+                        .await;
                 }
             }
             ToWorker::Docker(result) => self.servers.finish_docker(result),

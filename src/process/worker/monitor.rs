@@ -16,6 +16,7 @@ use super::report;
 use crate::cause::{Cause, Side};
 use crate::config::Peer;
 use crate::config::model::Config;
+use crate::deployment::Deployment;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
 use crate::health::outages::record::{MachineRecord, Record, read_record, write_record};
@@ -264,15 +265,21 @@ impl Monitor {
 
     /// Queries all machines, and logs the names of those whose member has not moved to the overlay
     /// yet.
-    pub(super) async fn log_members_outside(&self, config: &Config, state: &State) {
+    pub(super) async fn log_members_outside(
+        &self,
+        config: &Config,
+        state: &State,
+        deployment: &Deployment,
+    ) {
         // This fails only if the packet loop has stopped, which the worker's main loop reports.
         let Ok(query) = self.query_cluster(config, state).await else { return };
         let place = if config.is_strict() { "outside the overlay" } else { "in plaintext" };
+        let fix = how_to_move(deployment);
         tokio::spawn(async move {
             if let Ok(ClusterState { outside, .. }) = query.await
                 && let Some(next) = outside.first()
             {
-                info!("still {place}: {}; on {next}, {}", text::list(&outside), how_to_move());
+                info!("still {place}: {}; on {next}, {fix}", text::list(&outside));
             }
         });
     }

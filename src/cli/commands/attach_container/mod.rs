@@ -30,6 +30,7 @@ use crate::config::model::Config;
 use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
 use crate::config::{Netns, loader, parser};
 use crate::container::engine::{self, Docker};
+use crate::deployment::Deployment;
 use crate::doctor::OverlayNetns;
 use crate::doctor::drift::Drift;
 use crate::health::status::Status;
@@ -220,7 +221,8 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     // With an invalid file, hushwire would restart with its last good one, and ignore the
     // container.
     let path = std::path::absolute(path).map_err(refusal)?;
-    let (config, keys) = loader::parse(&parser::read_shared(&path)?, &path, &environment.config)?;
+    let (config, keys) =
+        loader::parse(&parser::read_shared(&path)?, &path, &environment.config, &Deployment::Host)?;
     if unit.is_driver() || config.docker_plugin {
         return Err(refusal(format_args!(
             "this machine uses the network driver. To follow the container instead, see \"Leave the driver\" in \
@@ -529,7 +531,10 @@ fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> Strin
     );
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
-            format!("{NOT_YET} {}", exception.advice(&shell::quote(request.target)))
+            format!(
+                "{NOT_YET} {}",
+                exception.advice(&shell::quote(request.target), &Deployment::Host)
+            )
         }
         Some(LiveCluster { is_proxied: true, .. }) => {
             format!(

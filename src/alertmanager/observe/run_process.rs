@@ -1,5 +1,4 @@
-//! Finds a running `hushwire run` and its Alertmanager, so that other commands can adapt their
-//! advice.
+//! Finds a running `hushwire run` and its Alertmanager, so that other commands can check them.
 //!
 //! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read
 //! only the command line and the status.
@@ -25,13 +24,13 @@ const SEARCH_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
 /// The process of a `hushwire run`.
 #[derive(Clone, Copy)]
-pub(crate) struct Supervisor(Process);
+pub(crate) struct RunProcess(Process);
 
-impl Supervisor {
+impl RunProcess {
     /// Returns the supervisor that uses a configuration file in this container, or on this host.
     pub(crate) fn find(config: &Path) -> Option<Self> {
         // The paths are compared too, because the file may be missing.
-        Self::all().find(|it| it.is_here() && (it.config() == config || it.uses(config)))
+        Self::all_here().find(|it| it.config() == config || it.uses(config))
     }
 
     /// Returns the engine and the id of a container in which a supervisor uses this host's file.
@@ -39,9 +38,9 @@ impl Supervisor {
         Self::all().filter(|it| it.uses(config)).find_map(|it| it.0.other_container())
     }
 
-    /// Returns true if a supervisor runs in this container, or on this host.
-    pub(crate) fn is_any_here() -> bool {
-        Self::all().any(Self::is_here)
+    /// Returns the supervisors in this container, or on this host.
+    pub(crate) fn all_here() -> impl Iterator<Item = Self> {
+        Self::all().filter(|it| it.0.is_in_this_namespace() && it.0.other_container().is_none())
     }
 
     /// Returns the flags of the supervised Alertmanager that listens on this gossip address.
@@ -51,7 +50,7 @@ impl Supervisor {
             member.is_alertmanager()
                 && !member.command().iter().any(|word| word.as_bytes().starts_with(b"@"))
         };
-        let members = Self::all().filter(|it| it.is_here()).filter_map(Self::member);
+        let members = Self::all_here().filter_map(Self::member);
         let mut flags = members.filter(shows_all_flags).map(|member| member.flags());
         flags.find(|flags| flags.listens_on(gossip))
     }
@@ -99,10 +98,6 @@ impl Supervisor {
 
     fn all() -> impl Iterator<Item = Self> {
         discover::processes().filter(|process| has_subcommand(*process, "run")).map(Self)
-    }
-
-    fn is_here(self) -> bool {
-        self.0.is_in_this_namespace() && self.0.other_container().is_none()
     }
 
     /// Returns the path of its configuration file, as its command line has it.

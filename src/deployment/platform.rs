@@ -1,25 +1,10 @@
-//! Detects where this process runs, so that its advice fits: in which kind of container, and
-//! whether under `hushwire run`.
+//! Detects the kind of container or machine, which decides how hushwire gets its privileges.
 
 use std::fs;
 use std::path::Path;
 
-/// The environment variable that `hushwire run` sets for the tunnel and the launcher.
-pub(crate) const RUN_VARIABLE: &str = "HUSHWIRE_RUN";
-/// The fix for a `hushwire run` that an ordinary user has started.
-pub(crate) const NOT_ROOT_FIX: &str =
-    "start it as root, in Compose with `user: \"0\"`, and name Alertmanager's user with --user";
-/// The tmpfs for the control socket under `hushwire run`. One over all of `/var/run` can hide the
-/// container's secrets.
-pub(crate) const RUN_TMPFS: &str = "/var/run/wireguard:mode=700";
 /// The files by which Docker and podman mark a container.
 const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
-
-/// Returns true if `hushwire run` has started this process, or one of its ancestors.
-#[expect(clippy::disallowed_methods, reason = "the variable is only for our own child processes")]
-pub(crate) fn is_under_run() -> bool {
-    std::env::var_os(RUN_VARIABLE).is_some()
-}
 
 /// Returns true in a container of Docker or podman.
 pub(crate) fn is_in_container() -> bool {

@@ -6,25 +6,38 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::process::Command;
 
 use rustix::process::getgroups;
 use rustix::thread::CapabilitySet;
 
-use super::impersonate::Ids;
-use super::platform;
-use super::user::User;
+use crate::deployment::Deployment;
+use crate::sys::impersonate::Ids;
+use crate::sys::spawn;
+use crate::sys::user::User;
+
+/// Makes a command start with only the [`Grant`] of `user`. Without a user, it keeps the current
+/// one, and gets no capability.
+pub(crate) fn run_as(command: &mut Command, user: Option<&User>, deployment: &Deployment) {
+    match user.map(|user| Grant::to(user, deployment)) {
+        Some(Grant { ids, home, capabilities }) => {
+            spawn::drop_privileges_in(command.env("HOME", home), Some(ids), capabilities);
+        }
+        None => spawn::drop_privileges_in(command, None, CapabilitySet::empty()),
+    }
+}
 
 /// The ids, home directory and capabilities of a command.
-pub(super) struct Grant {
-    pub(super) ids: Ids,
-    pub(super) home: OsString,
+struct Grant {
+    ids: Ids,
+    home: OsString,
     /// The capabilities that it keeps, if this process has them. Only uid 0 can keep any.
-    pub(super) capabilities: CapabilitySet,
+    capabilities: CapabilitySet,
 }
 
 impl Grant {
-    pub(super) fn to(user: &User) -> Self {
-        if !platform::is_in_container() {
+    fn to(user: &User, deployment: &Deployment) -> Self {
+        if *deployment != (Deployment::Run { in_container: true }) {
             let ids = Ids::new(user.uid, user.gid, &user.groups);
             return Self { ids, home: (&user.home).into(), capabilities: CapabilitySet::empty() };
         }

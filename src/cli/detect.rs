@@ -1,0 +1,67 @@
+//! Detects how hushwire is deployed, once for each process.
+
+use std::time::Duration;
+
+use rustix::process::getppid;
+
+use super::commands::{Command, interface_name};
+use super::{Running, environment};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::run_process::RunProcess;
+use crate::control::uapi::fetch_state_within;
+use crate::deployment::{Deployment, Pod, RUN_VARIABLE, platform};
+
+/// The time for a daemon to name its file. It is short, because a frozen daemon would delay the
+/// command's own timeout.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Returns the deployment in which a command runs. `pod` is the Kubernetes pod of this process.
+pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deployment {
+    if environment::variable(RUN_VARIABLE).is_some() || command.is_some_and(is_for_run) {
+        Deployment::Run { in_container: platform::is_in_container() }
+    } else if let Some(pod) = pod {
+        Deployment::Pod(pod)
+    } else if is_in_sidecar(command) {
+        Deployment::Sidecar
+    } else {
+        Deployment::Host
+    }
+}
+
+/// Returns true for `hushwire run`, and for a command that the operator has typed beside one.
+fn is_for_run(command: &Command) -> bool {
+    match command {
+        Command::Run(_) => true,
+        Command::Check(check) => RunProcess::find(check.file.path()).is_some(),
+        Command::Doctor(doctor) => is_tunnel_of_run(&doctor.running),
+        Command::Reload(reload) => is_tunnel_of_run(&reload.running),
+        Command::Status(status) => is_tunnel_of_run(&status.running),
+        Command::Wait(wait) => is_tunnel_of_run(&wait.running),
+        _ => false,
+    }
+}
+
+/// Returns true if a `hushwire run` has the file of the daemon that a command addresses. A host can
+/// have a service for another cluster beside it.
+fn is_tunnel_of_run(running: &Running) -> bool {
+    if RunProcess::all_here().next().is_none() {
+        return false;
+    }
+
+    // The file may be a pipe, which only the command itself may read.
+    let path = running.file.path();
+    let is_pipe = path.exists() && !path.is_file();
+    let interface = if is_pipe { running.interface.clone() } else { interface_name(running).ok() };
+    let state = interface.and_then(|name| fetch_state_within(&name, QUERY_TIMEOUT).ok());
+    let in_use = state.as_ref().and_then(|state| state.configuration.as_ref());
+    RunProcess::find(in_use.map_or(path, |it| &it.path)).is_some()
+}
+
+fn is_in_sidecar(command: Option<&Command>) -> bool {
+    let daemon = match command {
+        Some(Command::Up(up)) => return up.sidecar,
+        Some(Command::Worker(_)) => getppid().map_or(1, |pid| pid.as_raw_nonzero().get() as u32),
+        _ => 1,
+    };
+    Process { pid: daemon }.command().iter().any(|word| word == "--sidecar")
+}

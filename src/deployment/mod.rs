@@ -1,0 +1,82 @@
+//! How hushwire is deployed on this machine, and the advice that depends on that.
+//!
+//! `cli/detect.rs` finds the [`Deployment`] once for each process, and passes it down. [`Advice`]
+//! has the words for each deployment.
+
+mod advice;
+pub(crate) mod platform;
+
+use std::fs;
+
+pub(crate) use advice::{Advice, Machine, NOT_ROOT_FIX, RUN_TMPFS};
+
+use crate::sys;
+
+/// The environment variable that `hushwire run` sets for the tunnel and the launcher.
+pub(crate) const RUN_VARIABLE: &str = "HUSHWIRE_RUN";
+const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+
+/// What starts the tunnel, and what the operator can change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Deployment {
+    /// The package's service, or `hushwire up`. Alertmanager may run in a container.
+    Host,
+    /// `hushwire run`, in Alertmanager's container or on a host. There is no service to start, and
+    /// nothing to attach.
+    Run { in_container: bool },
+    /// `hushwire up --sidecar` in Compose or podman. It sees neither Alertmanager's process nor the
+    /// host.
+    Sidecar,
+    /// Kubernetes, where there is no shell, no systemd and no file to edit.
+    Pod(Pod),
+    /// A user of the library has called. It gets a host's advice, but `doctor` does not inspect the
+    /// host's containers.
+    #[default]
+    Unknown,
+}
+
+impl Deployment {
+    /// Returns true where the advice may assume the package, its units and `attach`.
+    pub(crate) fn is_host(&self) -> bool {
+        matches!(self, Self::Host | Self::Unknown)
+    }
+
+    pub(crate) fn is_run(&self) -> bool {
+        matches!(self, Self::Run { .. })
+    }
+
+    /// Returns true if hushwire has its own container in Alertmanager's network namespace.
+    pub(crate) fn is_sidecar(&self) -> bool {
+        matches!(self, Self::Sidecar | Self::Pod(_))
+    }
+}
+
+/// The names that `kubectl` needs to address a pod.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Pod {
+    name: String,
+    namespace: String,
+}
+
+impl Pod {
+    /// Returns the pod of this process. `namespace` is `$POD_NAMESPACE`.
+    pub(crate) fn own(namespace: Option<String>) -> Self {
+        // A pod without a service account token lacks the file.
+        let namespace = namespace.or_else(|| fs::read_to_string(NAMESPACE_FILE).ok());
+        let namespace = namespace.as_deref().unwrap_or("NAMESPACE").trim().to_owned();
+        Self { name: sys::host_name(), namespace }
+    }
+}
+
+#[cfg(test)]
+impl Deployment {
+    /// Returns one example of each deployment that is not a host.
+    pub(crate) fn all_but_hosts() -> [Self; 4] {
+        [
+            Self::Run { in_container: true },
+            Self::Run { in_container: false },
+            Self::Sidecar,
+            Self::Pod(Pod { name: "alertmanager-0".into(), namespace: "alerting".into() }),
+        ]
+    }
+}
