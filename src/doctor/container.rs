@@ -8,7 +8,6 @@ use std::path::Path;
 
 use super::facts::Facts;
 use super::finding::Check;
-use super::netns::OverlayNetns;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::live_cluster;
 use crate::alertmanager::observe::discover::{self, Process};
@@ -16,6 +15,7 @@ use crate::cause::Cause;
 use crate::config::Netns;
 use crate::config::netns::{Selector, is_podman};
 use crate::container::driver::{SOCKET, client as docker};
+use crate::container::overlay_netns::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::health::status::InterfaceStatus;
 use crate::health::warning::{DOCKER_GUIDE, Kind};

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use super::facts::Facts;
+use super::find_conflicts;
 use super::settle::{Daemon, fetch_settled};
-use super::{drift, find_conflicts};
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Errors, parser};
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::health::warning::Warning;
-use crate::process::LastKnownGood;
 use crate::process::unit::sandbox;
+use crate::process::{LastKnownGood, drift};
 
 type Loaded = Result<(Config, Keys), Errors>;
 

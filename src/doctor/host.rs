@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use super::container;
-use super::drift::Drift;
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
 use super::recipe::Recipe;
@@ -21,6 +20,7 @@ use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
 use crate::health::warning::{Kind, Warning};
 use crate::overlay;
+use crate::process::drift::Drift;
 use crate::process::unit::{self, Unit};
 use crate::text::wrap::duration;
 

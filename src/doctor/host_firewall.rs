@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use super::address_rule::{Direction, Packet, Ruleset};
 use super::facts::Facts;
-use super::netns::OverlayNetns;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::health::status::Status;
 
 /// Returns advice with the rule that lets overlay traffic pass. `machine` names the peer that needs

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use super::facts::Facts;
 use super::finding::{Check, THIS_MACHINE};
-use super::netns::OverlayNetns;
 use super::peers::PeerResult;
 use super::ping;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::launch::timers;
 use crate::cause::{Cause, Context};
+use crate::container::overlay_netns::OverlayNetns;
 
 /// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,8 +1,8 @@
 //! Chooses how this machine's Alertmanager gets the launcher, for `doctor` and `status`.
 
 use super::container;
-use super::netns::OverlayNetns;
 use crate::alertmanager::install::attach;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::deployment::{Advice, Deployment, Machine};
 use crate::health::status::InterfaceStatus;
 

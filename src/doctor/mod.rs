@@ -15,7 +15,6 @@ mod cluster_view;
 mod conflicts;
 mod container;
 mod dns;
-pub(crate) mod drift;
 mod endpoints;
 pub(crate) mod facts;
 mod finding;
@@ -28,7 +27,6 @@ mod latency;
 pub(crate) mod launcher;
 mod likely;
 mod missing_members;
-mod netns;
 mod other_ports;
 mod paging;
 mod peers;
@@ -50,7 +48,6 @@ pub use finding::{Finding, Outcome};
 pub(crate) use gather::Sources;
 pub use host::missing_forwarding;
 pub(crate) use host::sysctl_fix;
-pub(crate) use netns::OverlayNetns;
 pub(crate) use settle::Daemon;
 
 // Paths of version 0.3.
@@ -64,6 +61,7 @@ pub use crate::{
 use crate::alertmanager::observe::run_process::RunProcess;
 use crate::cause::Cause;
 use crate::config::model::Keys;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::health::cluster::Cluster;

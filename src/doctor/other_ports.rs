@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use super::facts::Facts;
 use super::finding::{Check, Subject, THIS_MACHINE};
-use super::netns::OverlayNetns;
 use super::parallel;
 use super::peers::PeerResult;
 use crate::alertmanager::memberlist::{self, Error};
 use crate::alertmanager::observe::listeners;
 use crate::cause::{Cause, Context};
+use crate::container::overlay_netns::OverlayNetns;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

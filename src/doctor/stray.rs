@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::facts::Facts;
 use super::finding::Check;
-use super::netns::OverlayNetns;
 use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::memberlist::{self, Alive, Member};
 use crate::alertmanager::observe::observed;
@@ -16,6 +15,7 @@ use crate::alertmanager::observe::sockets::Sockets;
 use crate::cause::{Cause, Context};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::config::model::Config;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_label;
 use crate::deployment::{Advice, Machine};
 use crate::health::status::{PeerStatus, Status};

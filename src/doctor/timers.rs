@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::finding::Check;
-use super::netns::OverlayNetns;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::deployment::{Advice, Deployment};
 
 const PUSH_PULL: &str = "--cluster.pushpull-interval";

@@ -9,6 +9,7 @@
 mod bare;
 mod channel;
 mod clock;
+pub(crate) mod drift;
 mod error;
 mod lasting;
 mod notifications;

@@ -28,10 +28,10 @@ use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
-use crate::doctor::OverlayNetns;
-use crate::doctor::drift::Drift;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::health::status::Status;
 use crate::overlay;
+use crate::process::drift::Drift;
 use crate::process::unit::Unit;
 use crate::text::{shell, wrap};
 

@@ -20,9 +20,9 @@ use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::systemd::Service;
 use crate::config::model::Config;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
-use crate::doctor::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::text::{self, shell};
 

@@ -16,14 +16,15 @@ use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
 use crate::config::parser;
+use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::deployment::Deployment;
-use crate::doctor::drift::Drift;
 use crate::doctor::kernel::socket_drops_note;
-use crate::doctor::{OverlayNetns, launcher};
+use crate::doctor::launcher;
 use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Refused, Status};
 use crate::health::warning::{Kind, Outside};
+use crate::process::drift::Drift;
 use crate::text::wrap::{self, duration, flow};
 use crate::tunnel::{Counters, DropReason};
 

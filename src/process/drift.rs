@@ -7,7 +7,7 @@ use crate::cause::{Cause, Context};
 use crate::config;
 use crate::config::parser;
 use crate::health::status::Status;
-use crate::process::LastKnownGood;
+use crate::process::parent::LastKnownGood;
 
 /// A change of the file that the running hushwire has not loaded.
 pub(crate) struct Drift {
@@ -51,7 +51,7 @@ impl Drift {
         Some(Self { revoked: revoked.join(" and ") })
     }
 
-    pub(super) fn context(&self) -> Context<'_> {
+    pub(crate) fn context(&self) -> Context<'_> {
         Context { detail: &self.revoked, ..Context::default() }
     }
 
