@@ -48,25 +48,25 @@ pub(super) fn run(
     is_ready: impl Fn() -> bool,
 ) -> io::Result<()> {
     let child = end_with_starter(command).spawn()?;
-    let mut supervisor = Supervisor { child, signals, is_stopping: false, failed_rehearsal: None };
+    let mut member = ChildMember { child, signals, is_stopping: false, failed_rehearsal: None };
 
     let mut needs_restart = true;
     loop {
         let interval = if needs_restart { POLL_INTERVAL } else { IDLE_INTERVAL };
-        if let Some(status) = supervisor.wait(interval)? {
+        if let Some(status) = member.wait(interval)? {
             signals::exit_like(status);
         }
 
-        if supervisor.is_stopping || given.is_some_and(Membership::is_assigned) {
+        if member.is_stopping || given.is_some_and(Membership::is_assigned) {
             needs_restart = false;
         }
-        if needs_restart && supervisor.is_rehearsal_due() && is_ready() && supervisor.rehearse() {
-            return supervisor.stop_for_restart();
+        if needs_restart && member.is_rehearsal_due() && is_ready() && member.rehearse() {
+            return member.stop_for_restart();
         }
     }
 }
 
-struct Supervisor<'a> {
+struct ChildMember<'a> {
     child: Child,
     signals: &'a Blocked,
     /// True once the launcher itself has been told to stop.
@@ -75,7 +75,7 @@ struct Supervisor<'a> {
     failed_rehearsal: Option<(Instant, String)>,
 }
 
-impl Supervisor<'_> {
+impl ChildMember<'_> {
     /// Waits for a signal, and forwards it. Returns the child's status if it has exited.
     fn wait(&mut self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
         if let Some(signal) = self.signals.wait(timeout)
