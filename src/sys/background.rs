@@ -9,6 +9,7 @@
 //!
 //! Threads do not survive a fork, so call [`fork`] before the first thread and the async runtime
 //! start.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read, Write};

@@ -1,5 +1,6 @@
 //! Runs a child process as another user: either with the ids, mounts and working directory of
 //! another process, or just to ask the kernel whether that user may access a file.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::ffi::CString;
 use std::fs::File;

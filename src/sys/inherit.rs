@@ -3,6 +3,7 @@
 //! `wg-quick` names each by its number in a variable of its own; a service manager passes
 //! consecutive numbers with names (sd_listen_fds(3)). Take them before hushwire opens descriptors
 //! of its own, which could get the same numbers. The caller checks the kind of descriptor.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};

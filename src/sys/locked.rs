@@ -3,6 +3,7 @@
 //! The kernel may refuse to lock pages (`RLIMIT_MEMLOCK`) or to exclude them from dumps. The
 //! secrets are used regardless, and [`refusal`] returns the error. Copies that a library made by
 //! value may stay on the stack: [`wipe_stack`] overwrites them.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::alloc::{Layout, handle_alloc_error};
 use std::io;

@@ -3,6 +3,7 @@
 //!
 //! Nothing here makes a system call. Family, level, type and length are checked before a value is
 //! read.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::mem::size_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

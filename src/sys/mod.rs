@@ -4,10 +4,9 @@
 //! Each file turns one kernel interface into functions with plain data. Nothing here knows the
 //! protocol, the configuration or a policy, and no bytes from the kernel or a peer can cause a
 //! panic.
-#![allow(
-    unsafe_code,
-    reason = "the system calls that std does not have; each block says why it is sound"
-)]
+//!
+//! A file with `unsafe` code says so at its top. A file with submodules does that at each function,
+//! because they would inherit the permission.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -67,6 +66,7 @@ pub(crate) fn host_name() -> String {
 }
 
 /// Makes the kernel kill a child process when the thread that spawned it exits or is killed.
+#[expect(unsafe_code, reason = "the block says why it is sound")]
 pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
     let request = || Ok(set_parent_process_death_signal(Some(Signal::KILL))?);
     // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
@@ -74,6 +74,7 @@ pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
 }
 
 /// Registers a descriptor with tokio, to wait until it is readable.
+#[expect(unsafe_code, reason = "the block says why it is sound")]
 pub(crate) fn readable<T: AsRawFd + Into<OwnedFd>>(fd: T) -> std::io::Result<AsyncFd<T>> {
     // SAFETY: a type that turns into an `OwnedFd` owns a descriptor, which stays open while the
     // value lives.
@@ -105,6 +106,7 @@ pub(crate) fn bind_to_interface(socket: BorrowedFd<'_>, name: &str) -> std::io::
     set_option_bytes(socket, libc::SOL_SOCKET, libc::SO_BINDTODEVICE, name.as_bytes())
 }
 
+#[expect(unsafe_code, reason = "the block says why it is sound")]
 fn set_option_bytes(
     socket: BorrowedFd<'_>,
     level: libc::c_int,

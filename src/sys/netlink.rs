@@ -3,6 +3,7 @@
 //! A message has a header, a second header that depends on its type, and attributes. An attribute
 //! has a length, a number and a value, which can consist of attributes itself. Nothing here depends
 //! on the meaning of a message.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io::{self, ErrorKind};
 use std::mem::{MaybeUninit, offset_of};

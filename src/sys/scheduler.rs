@@ -1,4 +1,5 @@
 //! Tells the scheduler how soon a thread must run after it wakes up.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 

@@ -3,6 +3,7 @@
 //!
 //! The signals are blocked instead of handled, so that a signal that arrives just before an exec is
 //! not lost.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

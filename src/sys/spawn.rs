@@ -1,4 +1,5 @@
 //! Prepares a child process for a supervisor: its privileges, its session and its lifetime.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -320,6 +320,7 @@ pub(super) fn set_fwmark(socket: BorrowedFd<'_>, fwmark: u32) -> io::Result<()> 
     set_option(socket, libc::SOL_SOCKET, libc::SO_MARK, fwmark as libc::c_int)
 }
 
+#[expect(unsafe_code, reason = "the block says why it is sound")]
 fn send_once(socket: BorrowedFd<'_>, transmit: &Transmit<'_>) -> io::Result<()> {
     let Transmit { to, ecn, contents, segment_size, .. } = *transmit;
     let is_ipv4 = to.address.is_ipv4();
@@ -353,6 +354,7 @@ fn send_once(socket: BorrowedFd<'_>, transmit: &Transmit<'_>) -> io::Result<()> 
     }
 }
 
+#[expect(unsafe_code, reason = "the block says why it is sound")]
 fn empty_message() -> libc::msghdr {
     // SAFETY: `msghdr` is plain C data (integers and nullable pointers), for which all zeros is a
     // valid value.

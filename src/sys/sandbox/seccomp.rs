@@ -8,6 +8,7 @@
 //! list.
 //!
 //! This file is compiled only for the architectures of [`ARCHITECTURE`]; others have no filter.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 

@@ -3,6 +3,7 @@
 //! The resolver runs as the worker's user, and needs Unix sockets for nscd, Avahi and
 //! systemd-resolved. The mark is a hard `RLIMIT_LOCKS` of 0: Linux does not enforce that limit,
 //! children inherit it, and no process without a capability can raise it again.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 

@@ -2,6 +2,7 @@
 //!
 //! Family, type, protocol, port and network namespace must be those that [`Udp::bind`] would give;
 //! all other options are set again.
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 use std::net::UdpSocket;

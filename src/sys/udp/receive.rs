@@ -1,4 +1,5 @@
 //! Receives datagrams. The kernel may coalesce several of one sender (UDP_GRO, udp(7)).
+#![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
 use std::mem::{MaybeUninit, size_of};
