@@ -147,8 +147,8 @@
 //! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next
 //!    two steps
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
-//! 3. `alertmanager/convergence/joined.rs`, `poll`: decides whether those members form one cluster,
-//!    and whether they include every live member of that cluster
+//! 3. `alertmanager/convergence/joined/decision.rs`, `decide`: decides whether those members form
+//!    one cluster, and whether they include every live member of that cluster
 //! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless the check
 //!    of step 3 passes again
 //!

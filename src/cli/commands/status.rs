@@ -459,7 +459,7 @@ fn format_bytes(count: u64) -> String {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::cause::{Cause, Observation, Side};
     use crate::health::cluster::tests::healthy;
@@ -479,7 +479,7 @@ pub(super) mod tests {
         drops
     }
 
-    pub(in super::super) fn status(peers: Vec<PeerStatus>) -> Status {
+    pub(crate) fn status(peers: Vec<PeerStatus>) -> Status {
         Status {
             version: "0.1.0".into(),
             pid: 4241,
@@ -525,7 +525,7 @@ pub(super) mod tests {
     }
 
     /// Returns a peer that is up.
-    pub(in super::super) fn peer(name: &str) -> PeerStatus {
+    pub(crate) fn peer(name: &str) -> PeerStatus {
         PeerStatus {
             name: Some(name.into()),
             public_key: format!("key of {name}"),
@@ -550,7 +550,7 @@ pub(super) mod tests {
     }
 
     /// Returns a peer that is down for 12 s.
-    pub(in super::super) fn down(name: &str, trouble: Trouble) -> PeerStatus {
+    pub(crate) fn down(name: &str, trouble: Trouble) -> PeerStatus {
         let (down_since, trouble) = (Some(TIME - 12.0), Some(trouble));
         PeerStatus { up: false, down_since, trouble, ..peer(name) }
     }

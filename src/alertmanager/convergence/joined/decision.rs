@@ -1,0 +1,294 @@
+//! Decides from gathered facts whether the member has joined. Nothing here does I/O.
+//!
+//! The first [`Obstacle`] ends a poll, so their order in these functions is their precedence.
+
+use std::net::SocketAddr;
+
+use super::Joined;
+use super::obstacle::Obstacle;
+use super::splits::{Responder, shared_turn, splits, unanswered};
+use crate::alertmanager::convergence::witnesses::{Reporters, not_reported, sign_of_life};
+use crate::alertmanager::convergence::{connectivity, not_loaded};
+use crate::alertmanager::memberlist::{Alive, Member};
+use crate::config::model::Config;
+use crate::health::cluster::{Cluster, GossipPort, Machine};
+use crate::health::state::DaemonState;
+use crate::health::status::PeerStatus;
+
+/// What the caller will do with the result, which decides what the check tolerates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Tolerates nothing.
+    Wait,
+    /// Tolerates that `strict` blocks the local member, because the move fixes that.
+    BeforeMove,
+    /// Tolerates two members at the same position in the notification order. That resolves itself,
+    /// and a rollback would not speed it up.
+    BeforeRollback,
+}
+
+/// What this machine knows before it queries a member.
+pub(super) struct LocalFacts {
+    pub(super) member: Member,
+    pub(super) has_tls: bool,
+    /// True if the member listens outside the overlay, where `strict` blocks it.
+    pub(super) is_blocked: bool,
+    /// What each machine says about its tunnels, or why the daemon could not ask.
+    pub(super) reports: Result<Cluster, String>,
+}
+
+/// The machines of the configuration, by whether their member can be queried.
+#[derive(Default)]
+pub(super) struct Machines {
+    /// The members that can be queried, beginning with this machine's member.
+    pub(super) reachable: Vec<Member>,
+    /// For each machine without a member, what was observed there.
+    absent: Vec<String>,
+    /// The absent machines whose tunnel is down, and which have sent no report.
+    unheard: Vec<Unheard>,
+    reports: Cluster,
+}
+
+/// A machine that is either off, or cut off from this one.
+struct Unheard {
+    member: Member,
+    public_key: String,
+    /// The state of its tunnel, in words.
+    state: String,
+}
+
+/// How the reachable members have answered.
+#[derive(Default)]
+pub(super) struct MemberFacts {
+    /// Those that have answered, beginning with this machine's member if it has.
+    pub(super) responders: Vec<Responder>,
+    /// Those whose gossip port has refused the connection.
+    pub(super) closed: Vec<Member>,
+    /// For each of the others, what went wrong.
+    pub(super) unusable: Vec<String>,
+    /// The listed members that have answered a ping at the address that they advertise, but have not
+    /// answered on the overlay.
+    pub(super) live_elsewhere: Alive,
+}
+
+/// Makes the decisions, and remembers what one poll must not forget of the earlier ones.
+pub(super) struct Judge {
+    purpose: Purpose,
+    reporters: Reporters,
+    /// The members that have answered only outside the overlay. They count as live for as long as
+    /// any member lists them. Otherwise the check would pass as soon as such a member missed one
+    /// poll.
+    out_of_reach: Alive,
+    /// The last poll's message about a running machine that this machine cannot reach. It fails the
+    /// next poll too, because a live member can briefly be a suspect, and so appear to be gone.
+    last_cut: Option<String>,
+}
+
+impl Machines {
+    pub(super) fn own(&self) -> &Member {
+        &self.reachable[0]
+    }
+}
+
+impl Judge {
+    pub(super) fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            reporters: Reporters::default(),
+            out_of_reach: Alive::new(),
+            last_cut: None,
+        }
+    }
+
+    /// Returns the machines whose members to query, unless this machine or a tunnel is at fault.
+    pub(super) fn choose_machines(
+        &mut self,
+        local: LocalFacts,
+        config: &Config,
+        status: &DaemonState,
+    ) -> Result<Machines, Obstacle> {
+        if local.has_tls {
+            return Err(Obstacle::Tls);
+        }
+        if local.is_blocked && self.purpose != Purpose::BeforeMove {
+            return Err(Obstacle::Blocked(local.member));
+        }
+
+        let reports = local.reports.map_err(Obstacle::NoReports)?;
+        sort_machines(local.member, config, status, reports, &mut self.reporters)
+    }
+
+    /// Decides whether the members are one cluster, and all of it is on the overlay's machines.
+    pub(super) fn decide(
+        &mut self,
+        machines: Machines,
+        members: MemberFacts,
+        config: &Config,
+        status: &DaemonState,
+    ) -> Result<Joined, Obstacle> {
+        let MemberFacts { responders, closed, unusable, live_elsewhere } = members;
+
+        // The local member must answer. Another machine may have no member, but none that is mute.
+        let own_closed = closed.iter().find(|it| *it == machines.own()).cloned();
+        if own_closed.is_some() || !unusable.is_empty() {
+            return Err(Obstacle::NoAnswer { own_closed, unusable });
+        }
+        let mut absent = machines.absent.clone();
+        absent.extend(
+            closed.iter().map(|it| format!("on {}, nothing listens on {}", it.name, it.address)),
+        );
+
+        // A move would leave a live member behind, or the cluster is split already. A lone responder
+        // has no split to report beyond the members that it cannot reach.
+        let out_of_reach = self.update_out_of_reach(&responders, live_elsewhere);
+        let has_splits_to_report = out_of_reach.is_empty() || responders.len() > 1;
+        let splits = if has_splits_to_report { splits(&responders) } else { Vec::new() };
+        if !out_of_reach.is_empty() || !splits.is_empty() {
+            let is_any_closed = !closed.is_empty();
+            return Err(Obstacle::NotOneCluster { out_of_reach, splits, absent, is_any_closed });
+        }
+
+        // A machine that looks off from here may only be cut off.
+        if let Some(cut) = self.find_cut(&machines, &responders, config, status) {
+            return Err(Obstacle::CutOff(cut));
+        }
+
+        // Wait for a member's previous instance to be dropped only if that member is on the
+        // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
+        let has_moved = |it: &Responder| config.is_in_overlay(it.identity.0.ip());
+        if self.purpose != Purpose::BeforeRollback
+            && let Some(cause) = shared_turn(&responders, has_moved)
+        {
+            return Err(Obstacle::SharedTurn(cause));
+        }
+
+        // Our own connections to the local gossip port pass even if a host firewall drops the
+        // peers' connections. Only the daemon's probe detects such a firewall, and its result can
+        // be newer than the reports.
+        if matches!(status.interface.gossip_port, GossipPort::Unknown | GossipPort::Dropped) {
+            return Err(Obstacle::PortNotProbed { interface: status.interface.name.clone() });
+        }
+
+        let outside = responders.iter().filter(|it| !has_moved(it));
+        Ok(Joined {
+            others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
+            outside: outside.map(|it| it.machine.clone()).collect(),
+            absent,
+        })
+    }
+
+    /// Returns the addresses of the live members that do not answer on the overlay.
+    fn update_out_of_reach(&mut self, responders: &[Responder], live: Alive) -> Vec<SocketAddr> {
+        let unanswered = unanswered(responders);
+        self.out_of_reach.retain(|member| unanswered.contains(member));
+        self.out_of_reach.extend(live);
+        self.out_of_reach.iter().map(|(address, _)| *address).collect()
+    }
+
+    /// Describes an unreachable machine that has shown a sign of life in this poll or the last.
+    fn find_cut(
+        &mut self,
+        machines: &Machines,
+        responders: &[Responder],
+        config: &Config,
+        status: &DaemonState,
+    ) -> Option<String> {
+        let is_other = |it: &&Machine| it.public_key != status.interface.public_key;
+        let witnesses = Vec::from_iter(machines.reports.machines.iter().filter(is_other));
+
+        let earlier = self.last_cut.take().filter(|_| !machines.unheard.is_empty());
+        self.last_cut =
+            machines.unheard.iter().find_map(|it| it.describe_cut(&witnesses, responders, config));
+        self.last_cut.clone().or(earlier)
+    }
+}
+
+impl Unheard {
+    /// Returns a failure message if another machine, or its member, has a sign of life from this
+    /// unreachable machine.
+    fn describe_cut(
+        &self,
+        witnesses: &[&Machine],
+        responders: &[Responder],
+        config: &Config,
+    ) -> Option<String> {
+        // Keep the listed members that may run on this machine. That includes all addresses outside
+        // the overlay, because we cannot map those to a machine.
+        let mut candidates = unanswered(responders);
+        candidates.retain(|(at, _)| *at == self.member.address || !config.is_in_overlay(at.ip()));
+        let listers = responders
+            .iter()
+            .skip(1)
+            .filter(|it| candidates.iter().any(|one| it.listed.contains(one)));
+        let listers = Vec::from_iter(listers.map(|it| it.machine.as_str()));
+
+        let view_of = |name: &str| {
+            let report = witnesses.iter().find(|it| it.label() == name)?.report.as_ref()?;
+            report.peers.iter().find(|peer| peer.public_key == self.public_key)
+        };
+        let mut names = witnesses.iter().map(|it| it.label()).chain(listers.iter().copied());
+        names.find_map(|name| {
+            let sign = sign_of_life(view_of(name), listers.contains(&name))?;
+            Some(format!("{}, but {name} {sign}", self.state))
+        })
+    }
+}
+
+/// Sorts the machines by the state of their tunnels.
+///
+/// A machine from which nothing has arrived may be off, and counts as absent. Any other broken
+/// tunnel is a failure.
+fn sort_machines(
+    own: Member,
+    config: &Config,
+    status: &DaemonState,
+    reports: Cluster,
+    reporters: &mut Reporters,
+) -> Result<Machines, Obstacle> {
+    let report_of = |key: &str| reports.machines.iter().find(|it| it.public_key == key);
+    let mut machines = Machines { reachable: vec![own], ..Machines::default() };
+    let mut running: Vec<&Machine> = Vec::from_iter(report_of(&status.interface.public_key));
+    let (mut missing, mut awaited) = (Vec::new(), Vec::new());
+
+    for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
+        let Some(ip) = config.address_of(peer) else { continue };
+        let (name, address) = (peer.label(), (ip, config.gossip_port()).into());
+        let is_same = |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
+        let Some(tunnel) = status.peers.iter().find(is_same) else {
+            missing.push(not_loaded(&name));
+            continue;
+        };
+
+        let machine = report_of(&tunnel.public_key);
+        let report = machine.and_then(|machine| machine.report.as_ref());
+        if report.is_some_and(|report| !report.attached) {
+            // Count the member as absent: a machine has no interface while its container is
+            // stopped.
+            machines.absent.push(format!("the overlay interface is not up on {name}"));
+        } else if tunnel.up {
+            if reporters.awaits(&tunnel.public_key, report.is_some()) {
+                awaited.push(not_reported(&name));
+            }
+            machines.reachable.push(Member { name, address });
+            running.extend(machine);
+        } else if report.is_some() || tunnel.is_connecting(status.time) {
+            missing.push(format!("{name} is {}", status.describe(tunnel)));
+        } else {
+            let state = format!("the tunnel to {name} is {}", status.describe(tunnel));
+            machines.absent.push(state.clone());
+            let public_key = tunnel.public_key.clone();
+            machines.unheard.push(Unheard { member: Member { name, address }, public_key, state });
+        }
+    }
+
+    let pairs = connectivity::pairs(&running);
+    missing.extend(pairs.broken);
+    let needs_reports = !pairs.unknown.is_empty() || !machines.unheard.is_empty();
+    if needs_reports && !awaited.is_empty() {
+        missing.extend(machines.unheard.iter().map(|it| it.state.clone()).chain(awaited));
+    }
+    match missing.is_empty() {
+        true => Ok(Machines { reports, ..machines }),
+        false => Err(Obstacle::BrokenTunnels(missing)),
+    }
+}

@@ -1,0 +1,216 @@
+//! Decides whether this machine's member has joined, for `hushwire wait --joined` and `attach`.
+//!
+//! The member has joined if it is not alone, all members that answer on the overlay form one
+//! cluster, and every live member of that cluster answers on the overlay. Any member can then move
+//! to the overlay by a restart, and rejoin through the tunnel.
+//!
+//! A member that `strict` blocks does not count as joined, although it still exchanges state
+//! through the tunnel now and then. This fails the check only on that member's own machine, because
+//! in a new cluster and during a repair, the other members stay blocked until their turn comes.
+//!
+//! This file gathers the facts. [`decision`] judges them without I/O, and [`obstacle`] has the words
+//! for each outcome.
+
+mod decision;
+mod obstacle;
+mod splits;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use decision::{Judge, LocalFacts, Machines, MemberFacts, Purpose};
+use obstacle::Obstacle;
+use splits::{Responder, unanswered};
+pub(crate) use splits::{Splits, find_splits};
+
+use super::describe;
+use crate::alertmanager::census::{self, Answer};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::live_cluster::is_covered_by_strict;
+use crate::alertmanager::memberlist::{Error, Member};
+use crate::alertmanager::observe::api::Api;
+use crate::alertmanager::observe::observed::Observed;
+use crate::config::model::Config;
+use crate::control::uapi::{ClientError, fetch_cluster, fetch_label};
+use crate::deployment::Deployment;
+use crate::health::cluster::Cluster;
+use crate::health::state::DaemonState;
+use crate::health::warning::{Kind, Outside};
+use crate::text;
+
+/// The longest timeout of one state exchange, which is Alertmanager's own timeout for its peers.
+const MAX_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The cluster that this machine's member has joined. Machines are given by their names.
+pub(crate) struct Joined {
+    /// The other machines with a member.
+    pub(crate) others: Vec<String>,
+    /// The machines whose member has not moved to the overlay yet, which may include this one.
+    pub(crate) outside: BTreeSet<String>,
+    /// For each machine without a member, what was observed there.
+    pub(crate) absent: Vec<String>,
+}
+
+/// Why the member has not joined.
+pub(crate) enum NotJoined {
+    /// These conditions are not met at the moment.
+    Yet(Vec<String>),
+    /// Waiting cannot help.
+    Never(String),
+}
+
+/// The state of the check, across polls.
+pub(crate) struct JoinCheck {
+    /// The cluster label, if the user has given one.
+    label: Option<String>,
+    deployment: Deployment,
+    judge: Judge,
+}
+
+impl fmt::Display for Joined {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "joined: {}", text::list(&self.others))?;
+        if !self.outside.is_empty() {
+            write!(f, "\nstill to move: {}", text::list(&self.outside))?;
+        }
+        self.absent.iter().try_for_each(|observed| write!(f, "\nno member: {observed}"))
+    }
+}
+
+impl JoinCheck {
+    /// Returns the check of `hushwire wait --joined`.
+    pub(crate) fn new(label: Option<String>, deployment: Deployment) -> Self {
+        Self { label, deployment, judge: Judge::new(Purpose::Wait) }
+    }
+
+    /// Returns the check that `attach` runs before the local member moves to the overlay.
+    pub(crate) fn before_move() -> Self {
+        Self { label: None, deployment: Deployment::Host, judge: Judge::new(Purpose::BeforeMove) }
+    }
+
+    /// Returns the check that `attach` runs after the move, and whose failure causes a rollback.
+    pub(crate) fn before_rollback() -> Self {
+        Self { judge: Judge::new(Purpose::BeforeRollback), ..Self::before_move() }
+    }
+
+    /// Checks the cluster once. Must be called in the network namespace of the interface.
+    ///
+    /// `left` is the time that the command has left.
+    pub(crate) fn poll(
+        &mut self,
+        config: &Config,
+        status: &DaemonState,
+        left: Duration,
+    ) -> Result<Joined, NotJoined> {
+        self.check(config, status, left).map_err(|it| it.describe(config, &self.deployment))
+    }
+
+    /// Takes two rounds, because only the first decision says which members can be queried.
+    fn check(
+        &mut self,
+        config: &Config,
+        status: &DaemonState,
+        left: Duration,
+    ) -> Result<Joined, Obstacle> {
+        let own = own_member(config).ok_or(Obstacle::NoMember)?;
+        let observed = Observed::at(&[own.address.ip()], own.address.port());
+        let local = gather_local(own, &observed, config, status);
+        let machines = self.judge.choose_machines(local, config, status)?;
+
+        let label = self.label.clone().or_else(|| observed.label());
+        let label = label.or_else(|| fetch_label(&status.interface.name));
+        let timeout = left.clamp(splits::EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let members = gather_members(&machines, &observed, label.as_deref(), timeout);
+        self.judge.decide(machines, members, config, status)
+    }
+}
+
+/// Reads the state of the local member, and the reports of all machines.
+fn gather_local(
+    own: Member,
+    observed: &Observed,
+    config: &Config,
+    status: &DaemonState,
+) -> LocalFacts {
+    let reports = match fetch_cluster(&status.interface.name) {
+        // An older daemon cannot query the other machines. The members' responses then decide alone.
+        Err(ClientError::NotHushwire(_)) => Ok(Cluster::default()),
+        reports => reports.map_err(|error| error.to_string()),
+    };
+    LocalFacts {
+        member: own,
+        has_tls: observed.flags.as_ref().is_some_and(Flags::has_tls),
+        is_blocked: is_blocked(observed, config, status),
+        reports,
+    }
+}
+
+/// Queries the members on the overlay, and then pings those that they list but that have not
+/// answered there.
+fn gather_members(
+    machines: &Machines,
+    observed: &Observed,
+    label: Option<&str>,
+    timeout: Duration,
+) -> MemberFacts {
+    let answers = census::take(&machines.reachable, label.unwrap_or_default(), timeout);
+
+    let mut facts = MemberFacts::default();
+    for (member, answer) in machines.reachable.iter().zip(answers) {
+        match answer {
+            Ok(Answer { listed, suspects, identity: Some(identity) }) => {
+                let machine = member.name.clone();
+                facts.responders.push(Responder { machine, identity, listed, suspects });
+            }
+            Ok(_) => facts.unusable.push(splits::describe_unacknowledged(member)),
+            Err(error) if is_refusal(&error) => facts.closed.push(member.clone()),
+            Err(error) => facts.unusable.push(describe(member, &error, label, timeout)),
+        }
+    }
+    // Spare the pings, which can take seconds, if the decision does not get that far.
+    if !facts.unusable.is_empty() || facts.closed.contains(machines.own()) {
+        return facts;
+    }
+
+    // During a migration, members suspect each other now and then. So add the members from the
+    // local API, which, unlike the gossip port, lists a suspect like any live member.
+    if let (Ok(api), Some(local)) = (&observed.api, facts.responders.first_mut()) {
+        local.listed.extend(api.members());
+    }
+    facts.live_elsewhere = census::live(unanswered(&facts.responders), label.unwrap_or_default());
+    facts
+}
+
+fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Connect(error) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// Returns true if the local member listens outside the overlay, where `strict` blocks it.
+fn is_blocked(observed: &Observed, config: &Config, status: &DaemonState) -> bool {
+    let Some(gossip) = observed.gossip.filter(|it| !config.is_in_overlay(it.ip())) else {
+        return false;
+    };
+    // A member that listens on all addresses is not blocked if it advertises its overlay address.
+    let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
+    if advertised.is_some_and(|it| config.is_in_overlay(it.ip())) {
+        return false;
+    }
+    // Consult both sources: the daemon's warning can be a moment late, and reading the firewall
+    // rules needs CAP_NET_ADMIN.
+    status.warnings.iter().any(|warning| warning.kind == Kind::Outside(Outside::CutOff))
+        || is_covered_by_strict(gossip, config)
+}
+
+/// Returns the member of this machine, if it has one.
+pub(crate) fn own_member(config: &Config) -> Option<Member> {
+    let ip = config.own_address().filter(|_| config.interface.has_alertmanager)?;
+    Some(Member {
+        name: config.interface.machine.as_deref().unwrap_or("this machine").to_owned(),
+        address: SocketAddr::new(ip, config.gossip_port()),
+    })
+}

@@ -1,0 +1,99 @@
+//! Each reason why a member has not joined, and its words.
+
+use std::net::SocketAddr;
+
+use super::NotJoined;
+use crate::alertmanager::convergence::TLS_REFUSAL;
+use crate::alertmanager::live_cluster::quick_restart;
+use crate::alertmanager::memberlist::Member;
+use crate::config::model::Config;
+use crate::deployment::{Advice, Deployment};
+
+const ASK_DOCTOR: &str = "`hushwire doctor` names the fix";
+const BLOCKED: &str = "Alertmanager runs without the launcher, and strict blocks its gossip. Deploy no other member \
+    yet";
+const RESTORE_LAUNCHER: &str = "For a service, run `hushwire attach UNIT`. For a container, \
+    restore the launcher in its file, and deploy it again; `hushwire doctor` has the details";
+
+/// Why the member has not joined, in the order of the checks.
+pub(super) enum Obstacle {
+    /// The configuration says that this machine has no Alertmanager.
+    NoMember,
+    /// The local member gossips over TLS, and so cannot be queried.
+    Tls,
+    /// `strict` blocks the local member.
+    Blocked(Member),
+    /// The daemon has not answered the request for the machines' reports.
+    NoReports(String),
+    /// Gossip cannot pass between two machines that run.
+    BrokenTunnels(Vec<String>),
+    /// The local gossip port is closed, or a member's response is missing or unusable.
+    NoAnswer { own_closed: Option<Member>, unusable: Vec<String> },
+    NotOneCluster {
+        /// The live members that do not answer on the overlay.
+        out_of_reach: Vec<SocketAddr>,
+        splits: Vec<String>,
+        /// The machines without a member, which may explain the rest.
+        absent: Vec<String>,
+        /// True if one of those runs, and its gossip port is closed on the overlay.
+        is_any_closed: bool,
+    },
+    /// A machine runs, but this one cannot reach it.
+    CutOff(String),
+    /// Two members would both notify.
+    SharedTurn(String),
+    /// The daemon has not yet ruled out a firewall in front of the local gossip port.
+    PortNotProbed { interface: String },
+}
+
+impl Obstacle {
+    pub(super) fn describe(self, config: &Config, deployment: &Deployment) -> NotJoined {
+        NotJoined::Yet(match self {
+            Self::NoMember => {
+                let path = config.path.display();
+                return NotJoined::Never(format!("this machine has no Alertmanager in {path}"));
+            }
+            Self::Tls => return NotJoined::Never(TLS_REFUSAL.to_owned()),
+            Self::Blocked(Member { name, .. }) => {
+                let fix = Advice::RestoreLauncher.or(deployment, RESTORE_LAUNCHER);
+                vec![format!("{name}: {BLOCKED}. {fix}")]
+            }
+            Self::NoReports(cause) | Self::SharedTurn(cause) => vec![cause],
+            Self::BrokenTunnels(causes) => [causes, vec![ASK_DOCTOR.to_owned()]].concat(),
+            Self::NoAnswer { own_closed, unusable } => {
+                let own = own_closed.map(|Member { name, address }| {
+                    format!(
+                        "{name}: nothing listens on {address}, so Alertmanager is stopped or listens \
+                         elsewhere; run `hushwire doctor`"
+                    )
+                });
+                own.into_iter().chain(unusable).collect()
+            }
+            Self::NotOneCluster { out_of_reach, splits, absent, is_any_closed } => {
+                let advice = if is_any_closed && !out_of_reach.is_empty() {
+                    Some(format!("a member that listens on one address takes {}", quick_restart()))
+                } else {
+                    (!absent.is_empty()).then(|| ASK_DOCTOR.to_owned())
+                };
+                let describe = |address| describe_out_of_reach(address, config, &absent);
+                let members: Vec<_> = out_of_reach.into_iter().map(describe).collect();
+                [members, splits, absent, Vec::from_iter(advice)].concat()
+            }
+            Self::CutOff(cause) => vec![cause, ASK_DOCTOR.to_owned()],
+            Self::PortNotProbed { interface } => {
+                vec![format!("no connection from {interface} has reached the gossip port here yet")]
+            }
+        })
+    }
+}
+
+fn describe_out_of_reach(address: SocketAddr, config: &Config, absent: &[String]) -> String {
+    if absent.is_empty() {
+        let path = config.path.display();
+        format!("the live member {address} is on no machine of {path}: add its machine, or stop it")
+    } else if address.port() != config.gossip_port() {
+        format!("the live member {address} has another gossip port than the overlay")
+    } else {
+        format!("the live member {address} does not answer on the overlay")
+    }
+}

@@ -1,0 +1,227 @@
+//! Compares the member lists of the members that answer on the overlay.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::alertmanager::census::{self, Answer, Identity};
+use crate::alertmanager::convergence::describe;
+use crate::alertmanager::memberlist::{Alive, Error, Member};
+
+/// The shortest timeout of one state exchange.
+pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What the members that answer on the overlay say about each other.
+#[derive(Default)]
+pub(crate) struct Splits {
+    /// Why the members do not form one cluster; empty if they do.
+    pub(crate) causes: Vec<String>,
+    /// How many members have accepted a connection.
+    pub(crate) running: usize,
+}
+
+/// A member that has answered on the overlay.
+pub(super) struct Responder {
+    pub(super) machine: String,
+    pub(super) identity: Identity,
+    pub(super) listed: Alive,
+    pub(super) suspects: Alive,
+}
+
+impl Responder {
+    /// Returns the members that this member waits for before it notifies: those whose names sort
+    /// before its own.
+    fn ahead(&self) -> impl Iterator<Item = &Identity> {
+        self.listed.union(&self.suspects).filter(|(_, name)| *name < self.identity.1)
+    }
+}
+
+/// Returns why the members that answer on the overlay are not one cluster. A member that does not
+/// answer is ignored.
+///
+/// `members` must begin with this machine's member. Call this in that member's network namespace.
+pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
+    let timeout = EXCHANGE_TIMEOUT;
+    let answers = census::take(members, label, timeout);
+    let running = answers.iter().filter(|it| !matches!(it, Err(Error::Connect(_)))).count();
+    let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
+    let (mut responders, mut found, mut own_problem) = (Vec::new(), Vec::new(), None);
+
+    for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
+        match answer {
+            Ok(Answer { listed, suspects, identity: Some(identity) }) => {
+                responders.push(Responder {
+                    machine: member.name.clone(),
+                    identity,
+                    listed,
+                    suspects,
+                });
+            }
+            Ok(_) => found.push(describe_unacknowledged(member)),
+            Err(error) if index == 0 => {
+                own_problem = Some(describe(member, &error, Some(label), timeout))
+            }
+            // The local member uses TLS, so errors from the others are expected: we have no
+            // certificate to query them with.
+            Err(_) if has_tls => {}
+            // A member with a different label, or with TLS, cannot be in the local member's
+            // cluster.
+            Err(error @ (Error::Closed | Error::Tls)) => {
+                found.push(describe(member, &error, Some(label), timeout));
+            }
+            Err(_) => {}
+        }
+    }
+
+    match own_problem {
+        Some(problem) if !responders.is_empty() => found.push(problem),
+        None if responders.len() > 1 => found.extend(splits(&responders)),
+        _ => {}
+    }
+    Splits { causes: found, running }
+}
+
+pub(super) fn describe_unacknowledged(Member { name, address }: &Member) -> String {
+    format!("{name}: {address} does not acknowledge a ping")
+}
+
+/// Returns the listed members that have not answered on the overlay.
+pub(super) fn unanswered(responders: &[Responder]) -> BTreeSet<&Identity> {
+    let listed = responders.iter().flat_map(|responder| &responder.listed);
+    listed.filter(|member| responders.iter().all(|it| it.identity != **member)).collect()
+}
+
+/// Returns why the responders are not one cluster of several members. The first one is the local
+/// member.
+pub(super) fn splits(responders: &[Responder]) -> Vec<String> {
+    let Some((local, others)) = responders.split_first() else { return Vec::new() };
+    let alone = |member: &Responder| format!("{}'s Alertmanager runs alone", member.machine);
+    if local.listed.len() == 1 {
+        return vec![alone(local)];
+    }
+    if others.is_empty() {
+        return vec!["no other member answers on the overlay".to_owned()];
+    }
+
+    let mut splits = Vec::new();
+    for other in others {
+        if other.listed.len() == 1 {
+            splits.push(alone(other));
+        } else if !knows(local, other, responders) || !knows(other, local, responders) {
+            splits
+                .push(format!("{} and {} are in separate clusters", local.machine, other.machine));
+        }
+    }
+    splits
+}
+
+/// Describes two members that have the same position in the notification order, and so would both
+/// notify. This happens if only one of them still lists the previous instance of a restarted
+/// member.
+pub(super) fn shared_turn(
+    members: &[Responder],
+    has_moved: impl Fn(&Responder) -> bool,
+) -> Option<String> {
+    let successor = |of: &Identity| {
+        members.iter().find(|it| has_moved(it) && it.identity.0 == of.0 && it.identity != *of)
+    };
+    for one in members {
+        for other in members.iter().filter(|it| it.ahead().count() == one.ahead().count()) {
+            let mut extra = one.ahead().filter(|member| other.ahead().all(|it| it != *member));
+            if let Some(restarted) = extra.find_map(successor) {
+                return Some(format!(
+                    "{} still lists the previous instance of {}, and notifies together with {} until that is dropped",
+                    one.machine, restarted.machine, other.machine
+                ));
+            }
+        }
+    }
+    None
+}
+
+/// Returns true if one member lists another, directly or through the members that it lists.
+fn knows(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
+    let mut known = BTreeSet::from([&from.identity]);
+    // One round per member is enough: each round adds a member until the set is complete.
+    for _ in all {
+        for member in all {
+            if known.contains(&member.identity) {
+                known.extend(&member.listed);
+            }
+        }
+    }
+    known.contains(&to.identity)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(number: u8) -> Identity {
+        (([192, 0, 2, number], 9094).into(), vec![number])
+    }
+
+    /// Returns machine1, machine2 and so on, which list themselves and these others.
+    fn responders(lists: &[&[u8]]) -> Vec<Responder> {
+        let responder = |(number, others): (u8, &&[u8])| Responder {
+            machine: format!("machine{number}"),
+            identity: identity(number),
+            listed: others.iter().copied().chain([number]).map(identity).collect(),
+            suspects: Alive::new(),
+        };
+        (1..).zip(lists).map(responder).collect()
+    }
+
+    #[test]
+    fn suspect_that_a_third_member_lists_is_no_split() {
+        assert_eq!(splits(&responders(&[&[2], &[1, 3], &[2]])), [""; 0]);
+    }
+
+    #[test]
+    fn each_kind_of_split_is_named() {
+        let splits = |lists| splits(&responders(lists));
+        assert_eq!(splits(&[&[], &[1]]), ["machine1's Alertmanager runs alone"]);
+        assert_eq!(splits(&[&[2, 3], &[1], &[]]), ["machine3's Alertmanager runs alone"]);
+        assert_eq!(splits(&[&[9]]), ["no other member answers on the overlay"]);
+        assert_eq!(
+            splits(&[&[2, 3], &[1], &[9]]),
+            ["machine1 and machine3 are in separate clusters"]
+        );
+    }
+
+    #[test]
+    fn previous_instance_matters_only_if_two_members_share_a_turn() {
+        let is_shared = |name: &[u8], listers: usize| {
+            let mut responders = responders(&[&[2], &[1]]);
+            for responder in &mut responders[..listers] {
+                responder.listed.insert((identity(2).0, name.to_vec()));
+            }
+            shared_turn(&responders, |_| true).is_some()
+        };
+        assert!(is_shared(&[0], 1));
+        assert!(!is_shared(&[0], 2), "both wait for it");
+        assert!(!is_shared(&[1, 0], 1), "neither waits for it");
+    }
+
+    #[test]
+    fn previous_instance_of_any_member_counts_while_it_is_a_suspect() {
+        for restarted in 1..=3 {
+            let mut responders = responders(&[&[2, 3], &[1, 3], &[1, 2]]);
+            let previous = (identity(restarted).0, vec![0]);
+            responders[0].listed.insert(previous.clone());
+            responders[1].suspects.insert(previous.clone());
+            let cause = shared_turn(&responders, |_| true).unwrap();
+            assert!(cause.starts_with("machine2 ") && cause.contains("with machine3"), "{cause}");
+
+            responders[2].suspects.insert(previous);
+            assert_eq!(shared_turn(&responders, |_| true), None);
+        }
+    }
+
+    #[test]
+    fn former_name_at_the_address_of_a_responder_has_not_answered() {
+        let mut responders = responders(&[&[2, 3], &[1]]);
+        let former = (identity(2).0, b"former".to_vec());
+        responders[0].listed.insert(former.clone());
+        assert_eq!(Vec::from_iter(unanswered(&responders)), [&former, &identity(3)]);
+    }
+}
