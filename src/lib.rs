@@ -149,7 +149,8 @@
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
 //! 3. `alertmanager/convergence/joined/decision.rs`, `decide`: decides whether those members form
 //!    one cluster, and whether they include every live member of that cluster
-//! 4. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless the check
+//! 4. `cli/commands/attach_plan.rs`, `plan`: decides how to restart the unit, and what to check then
+//! 5. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless the check
 //!    of step 3 passes again
 //!
 //! # A reload

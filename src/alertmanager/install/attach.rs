@@ -38,7 +38,7 @@ pub(crate) enum Applied {
 }
 
 /// Whether to restart a service that should be running, and what counts as success.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
     No,
     /// Alertmanager must come up, and its gossip port must be closed or on the expected address.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::attach_plan::{ClusterCheck, Facts, Plan, Precondition, Request};
 use super::daemon::Daemon;
 use super::interrupt::{Guard, guarded};
 use super::{
@@ -29,6 +30,7 @@ use crate::cli::{ConfigFile, DEFAULT_CONFIG};
 use crate::config::model::Config;
 use crate::config::{self, parser};
 use crate::container::overlay_netns::OverlayNetns;
+use crate::health::state::DaemonState;
 use crate::health::status::Status;
 use crate::overlay;
 use crate::process::drift::Drift;
@@ -161,38 +163,67 @@ fn attach_unit(
     let config =
         read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
 
-    let is_unchecked = arguments.force || arguments.unit.no_restart || arguments.migrate.is_some();
-    let is_repeated = !is_unchecked && attach::has_begun(&service);
-    move_unit(arguments, &service, &config, is_repeated, guard, out).map_err(
-        |failure| match failure {
-            Failure::Failed(text) if is_repeated && attach::has_begun(&service) => {
-                Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
-            }
-            other => other,
-        },
-    )
+    let request = Request {
+        force: arguments.force,
+        migrate: arguments.migrate.is_some(),
+        no_restart: arguments.unit.no_restart,
+        has_begun: attach::has_begun(&service),
+    };
+    move_unit(arguments, request, &service, &config, guard, out).map_err(|failure| match failure {
+        Failure::Failed(text) if request.is_repeated() && attach::has_begun(&service) => {
+            Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
+        }
+        other => other,
+    })
 }
 
-/// Puts a service on the overlay. `is_repeated` means that an earlier `attach` has begun the move.
-/// The cluster is then checked even if nothing is left to change.
+/// Puts a service on the overlay: gathers the facts, lets [`Request::plan`] decide, and acts.
 fn move_unit(
     arguments: &AttachArgs,
+    request: Request,
     service: &Service,
     config: &Config,
-    is_repeated: bool,
     guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let mode = |running: Option<&Status>| Mode::Overlay {
-        config: path,
-        migration: arguments.migrate,
-        adds_timers: !arguments.no_timers,
-        published: running.and_then(|status| member_address(status, config)),
-    };
+    let (facts, running) = gather(arguments, request, service, config)?;
+    let plan = request.plan(facts);
 
+    if let Some(status) = &running {
+        warn(plan.may_merge.then(|| rolling::merge_warning(service, config, status)).flatten());
+        warn(Drift::detect(status, None).map(|drift| drift.warning()));
+    }
+    if !facts.is_applied {
+        check_gossip_port(service, config, running.as_deref(), plan.restart)?;
+        guard.begin_change();
+    }
+
+    let former_record = record::read(service.name());
+    let mode = arguments.mode(running.as_deref(), config);
+    let (applied, joined) = carry_out(&plan, service, mode, config)?;
+
+    let has_changed = matches!(applied, Applied::Restarted { .. })
+        || record::read(service.name()) != former_record;
+    let text = describe_attached(service, applied, joined, arguments.migrate, config);
+    print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
+
+    // Do not warn about TLS with `--migrate`, which keeps the old transport for now.
+    warn((!request.migrate).then(|| attach::tls_warning(service, plan.restart)).flatten());
+    warn(running.and_then(|_| not_enabled_warning(path)));
+    Ok(())
+}
+
+/// Waits until the request's precondition holds. Returns the facts, and the state of the daemon if
+/// that runs.
+fn gather(
+    arguments: &AttachArgs,
+    request: Request,
+    service: &Service,
+    config: &Config,
+) -> Result<(Facts, Option<DaemonState>), Failure> {
     let find_daemon = || match Daemon::of(config).state() {
-        Err(error) if !arguments.force => {
+        Err(error) if !request.force => {
             Err(Failure::failed(format_args!("{error}\nNothing was changed.")))
         }
         found => Ok(found),
@@ -200,11 +231,13 @@ fn move_unit(
 
     let mut found = find_daemon()?;
     let status = found.as_ref().ok().and_then(Option::as_deref);
-    let is_applied = attach::is_applied(service, Some(mode(status)));
-    let is_moving = match arguments.migrate {
-        _ if arguments.force => false,
-        Some(_) => refuse_blocked_migration(service, config).map(|()| false)?,
-        None => !is_applied && rolling::wait_until_movable(service, config)?,
+    let is_applied = attach::is_applied(service, Some(arguments.mode(status, config)));
+    let is_in_live_cluster = match request.precondition(is_applied) {
+        Precondition::None => false,
+        Precondition::OldClusterReachable => {
+            refuse_blocked_migration(service, config).map(|()| false)?
+        }
+        Precondition::Movable => rolling::wait_until_movable(service, config)?,
     };
 
     // Look for the daemon again: it may have started while we were waiting.
@@ -215,74 +248,68 @@ fn move_unit(
         Err(error) => warn(Some(error.to_string())),
         Ok(None) => remark(format_args!(
             "hushwire: the tunnel is not running, so there is no cluster until `{}`",
-            enable_command(path)
+            enable_command(arguments.file.path())
         )),
-        Ok(Some(status)) if !is_applied && !is_moving && arguments.migrate.is_none() => {
-            warn(rolling::merge_warning(service, config, status));
-        }
         Ok(Some(_)) => {}
     }
+
     let running = found.unwrap_or_default();
-    warn(running.as_ref().and_then(|status| Drift::detect(status, None)).map(|it| it.warning()));
-
-    // If the tunnel is not running, accept that Alertmanager runs alone for now. With `--migrate`,
-    // do not accept that, because it would split the cluster.
-    let restart = if arguments.unit.no_restart {
-        Restart::No
-    } else if is_moving {
-        Restart::IntoCluster
-    } else if !arguments.force && (running.is_some() || arguments.migrate.is_some()) {
-        Restart::OnOverlay
-    } else {
-        Restart::Yes
+    let facts = Facts {
+        is_applied,
+        is_in_live_cluster,
+        tunnel_runs: running.is_some(),
+        is_strict: config.is_strict(),
+        has_peer_flags: service.alertmanager().is_some_and(|it| !it.flags().peers().is_empty()),
     };
-    if !is_applied {
-        check_gossip_port(service, config, running.as_deref(), restart)?;
-        guard.begin_change();
-    }
+    Ok((facts, running))
+}
 
-    // A member with peer flags may be in a live cluster although it was alone just now, so check
-    // for a split after the restart. With `strict`, it cannot be: its gossip is blocked.
-    let may_be_live = restart == Restart::OnOverlay
-        && arguments.migrate.is_none()
-        && !is_repeated
-        && !config.is_strict()
-        && service.alertmanager().is_some_and(|it| !it.flags().peers().is_empty());
-
-    let former_record = record::read(service.name());
+/// Changes and restarts the service, and runs the plan's check of the cluster.
+fn carry_out(
+    plan: &Plan,
+    service: &Service,
+    mode: Mode<'_>,
+    config: &Config,
+) -> Result<(Applied, Option<Joined>), Failure> {
+    let name = service.name();
     let mut joined = None;
-    let applied = attach::apply(service, Some(mode(running.as_deref())), restart, || {
-        if is_moving {
-            let failure =
-                |cause| io::Error::other(format!("{} has not joined: {cause}", service.name()));
-            joined = Some(rolling::wait_until_joined(service.name(), config).map_err(failure)?);
-        } else if may_be_live {
-            rolling::wait_until_unsplit(service.name(), config).map_err(io::Error::other)?;
+    let verify = || match plan.cluster_check {
+        ClusterCheck::Rejoined => {
+            let failure = |cause| io::Error::other(format!("{name} has not joined: {cause}"));
+            joined = Some(rolling::wait_until_joined(name, config).map_err(failure)?);
+            Ok(())
         }
-        Ok(())
-    });
-    let applied = applied.map_err(|error| {
+        ClusterCheck::NotSplit => {
+            rolling::wait_until_unsplit(name, config).map_err(io::Error::other)
+        }
+        ClusterCheck::None | ClusterCheck::StillNotSplit => Ok(()),
+    };
+
+    let applied = attach::apply(service, Some(mode), plan.restart, verify).map_err(|error| {
         // After a rollback, the member may be alone, because the members that have moved no longer
         // listen on their old addresses.
-        let split = is_moving.then(|| rolling::rejoin_warning(service.name())).flatten();
-        Failure::failed(format_args!(
-            "{error}{}",
-            split.map(|it| format!("\n{it}")).unwrap_or_default()
-        ))
+        let was_live = plan.cluster_check == ClusterCheck::Rejoined;
+        match was_live.then(|| rolling::rejoin_warning(name)).flatten() {
+            Some(split) => Failure::failed(format_args!("{error}\n{split}")),
+            None => Failure::failed(error),
+        }
     })?;
-    if is_repeated && !is_moving {
-        // Check the cluster now, because the earlier `attach` may have been killed before it did.
-        rolling::wait_until_unsplit(service.name(), config).map_err(Failure::failed)?;
+    if plan.cluster_check == ClusterCheck::StillNotSplit {
+        rolling::wait_until_unsplit(name, config).map_err(Failure::failed)?;
     }
-    let has_changed = matches!(applied, Applied::Restarted { .. })
-        || record::read(service.name()) != former_record;
-    let text = describe_attached(service, applied, joined, arguments.migrate, config);
-    print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
+    Ok((applied, joined))
+}
 
-    // Do not warn about TLS with `--migrate`, which keeps the old transport for now.
-    warn(arguments.migrate.is_none().then(|| attach::tls_warning(service, restart)).flatten());
-    warn(running.and_then(|_| not_enabled_warning(path)));
-    Ok(())
+impl AttachArgs {
+    /// Returns what the service's record should say.
+    fn mode(&self, running: Option<&Status>, config: &Config) -> Mode<'_> {
+        Mode::Overlay {
+            config: self.file.path(),
+            migration: self.migrate,
+            adds_timers: !self.no_timers,
+            published: running.and_then(|status| member_address(status, config)),
+        }
+    }
 }
 
 /// Returns how to undo an earlier `attach`.

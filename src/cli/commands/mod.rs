@@ -8,6 +8,7 @@
 pub(crate) mod alertmanager_flags;
 mod attach;
 mod attach_container;
+mod attach_plan;
 pub(crate) mod check;
 mod check_report;
 pub(crate) mod container;

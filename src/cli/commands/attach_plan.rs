@@ -1,0 +1,182 @@
+//! Decides how `hushwire attach UNIT` moves a service to the overlay. Nothing here does I/O.
+
+use crate::alertmanager::install::attach::Restart;
+
+/// The options of the command, and what earlier commands have left.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Request {
+    pub(super) force: bool,
+    pub(super) migrate: bool,
+    pub(super) no_restart: bool,
+    /// True if an earlier `attach` has begun the move. It may have been killed before it checked
+    /// the cluster.
+    pub(super) has_begun: bool,
+}
+
+/// What must hold before anything is changed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Precondition {
+    None,
+    /// The configuration must let the member go on gossiping with its old cluster.
+    OldClusterReachable,
+    /// If the member is in a live cluster, it must be able to rejoin it through the tunnel.
+    Movable,
+}
+
+/// The state of this machine once the [`Precondition`] holds.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Facts {
+    /// True if the service is attached already, with the same settings.
+    pub(super) is_applied: bool,
+    /// True if [`Precondition::Movable`] has found the member in a live cluster.
+    pub(super) is_in_live_cluster: bool,
+    pub(super) tunnel_runs: bool,
+    pub(super) is_strict: bool,
+    /// True if the running member has a `--cluster.peer`.
+    pub(super) has_peer_flags: bool,
+}
+
+/// How to restart the service, and how to tell that this did no harm.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Plan {
+    pub(super) restart: Restart,
+    pub(super) cluster_check: ClusterCheck,
+    /// True if the member may join Alertmanagers that it has not known, which deserves a warning.
+    pub(super) may_merge: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClusterCheck {
+    None,
+    /// After the restart, the member must be in its cluster again, or it is rolled back.
+    Rejoined,
+    /// After the restart, the members on the overlay must be one cluster, or it is rolled back.
+    NotSplit,
+    /// The same, even without a restart. There is nothing to roll back to, so the command only
+    /// fails.
+    StillNotSplit,
+}
+
+impl Request {
+    /// Returns true if this command must finish the work of an earlier one.
+    pub(super) fn is_repeated(self) -> bool {
+        self.has_begun && !(self.force || self.no_restart || self.migrate)
+    }
+
+    pub(super) fn precondition(self, is_applied: bool) -> Precondition {
+        if self.force {
+            Precondition::None
+        } else if self.migrate {
+            Precondition::OldClusterReachable
+        } else if is_applied {
+            Precondition::None
+        } else {
+            Precondition::Movable
+        }
+    }
+
+    pub(super) fn plan(self, facts: Facts) -> Plan {
+        let restart = if self.no_restart {
+            Restart::No
+        } else if facts.is_in_live_cluster {
+            Restart::IntoCluster
+        } else if !self.force && (facts.tunnel_runs || self.migrate) {
+            // With `--migrate`, a member that ran alone would split its cluster.
+            Restart::OnOverlay
+        } else {
+            // Alertmanager may run alone for now.
+            Restart::Yes
+        };
+
+        // A member with peer flags may be in a live cluster although it was alone just now. With
+        // `strict`, it cannot be: its gossip is blocked.
+        let may_be_live = facts.has_peer_flags && !facts.is_strict;
+        let cluster_check = if facts.is_in_live_cluster {
+            ClusterCheck::Rejoined
+        } else if self.is_repeated() {
+            ClusterCheck::StillNotSplit
+        } else if may_be_live && restart == Restart::OnOverlay && !self.migrate {
+            ClusterCheck::NotSplit
+        } else {
+            ClusterCheck::None
+        };
+
+        let is_newcomer = !facts.is_applied && !facts.is_in_live_cluster && !self.migrate;
+        Plan { restart, cluster_check, may_merge: is_newcomer && facts.tunnel_runs }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the request and the facts in which only these words hold.
+    fn situation(words: &str) -> (Request, Facts) {
+        let (mut request, mut facts) = (Request::default(), Facts::default());
+        for word in words.split_whitespace() {
+            *match word {
+                "--force" => &mut request.force,
+                "--migrate" => &mut request.migrate,
+                "--no-restart" => &mut request.no_restart,
+                "applied" => &mut facts.is_applied,
+                "begun" => &mut request.has_begun,
+                "live" => &mut facts.is_in_live_cluster,
+                "tunnel" => &mut facts.tunnel_runs,
+                "strict" => &mut facts.is_strict,
+                "peers" => &mut facts.has_peer_flags,
+                _ => panic!("unknown word {word}"),
+            } = true;
+        }
+        (request, facts)
+    }
+
+    #[test]
+    fn each_request_has_its_precondition() {
+        for (words, expected) in [
+            ("", Precondition::Movable),
+            ("--no-restart", Precondition::Movable),
+            ("begun", Precondition::Movable),
+            ("applied begun", Precondition::None),
+            ("--migrate", Precondition::OldClusterReachable),
+            ("--migrate applied", Precondition::OldClusterReachable),
+            ("--force", Precondition::None),
+            ("--force --migrate", Precondition::None),
+        ] {
+            let (request, facts) = situation(words);
+            assert_eq!(request.precondition(facts.is_applied), expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn each_situation_has_its_plan() {
+        use ClusterCheck::{None, NotSplit, Rejoined, StillNotSplit};
+        use Restart::{IntoCluster, No, OnOverlay, Yes};
+
+        for (words, restart, cluster_check, may_merge) in [
+            // A new member.
+            ("", Yes, None, false),
+            ("tunnel", OnOverlay, None, true),
+            ("tunnel --no-restart", No, None, true),
+            // A live cluster, or what may be one.
+            ("tunnel peers live", IntoCluster, Rejoined, false),
+            ("tunnel peers live begun", IntoCluster, Rejoined, false),
+            ("tunnel peers live --no-restart", No, Rejoined, false),
+            ("tunnel peers", OnOverlay, NotSplit, true),
+            ("tunnel peers strict", OnOverlay, None, true),
+            ("peers", Yes, None, false),
+            // The same command again.
+            ("tunnel peers begun applied", OnOverlay, StillNotSplit, false),
+            ("tunnel peers begun", OnOverlay, StillNotSplit, true),
+            ("begun applied", Yes, StillNotSplit, false),
+            ("tunnel begun applied --no-restart", No, None, false),
+            // Options that skip the checks of the cluster.
+            ("tunnel peers begun --force", Yes, None, true),
+            ("tunnel peers begun --migrate", OnOverlay, None, false),
+            ("--migrate", OnOverlay, None, false),
+            ("--migrate --force", Yes, None, false),
+        ] {
+            let (request, facts) = situation(words);
+            assert_eq!(request.plan(facts), Plan { restart, cluster_check, may_merge }, "{words}");
+        }
+    }
+}
