@@ -85,6 +85,66 @@ fn sidecar_waits_for_its_files_and_follows_their_changes() {
 }
 
 #[test]
+fn pod_without_its_key_is_sent_to_init_site() {
+    let (pod, volume) = (Machine::new("pod"), Scratch::new("volume"));
+    let config = volume.path().join("hushwire.toml");
+    fs::write(&config, shared_file(GOSSIP_ONLY, &named(&["west-0", "east-0"]))).unwrap();
+    let line = ["KUBERNETES_SERVICE_HOST=127.0.0.1", HUSHWIRE, "up", "--sidecar", "--config"];
+    let sidecar = pod.start("env", &[&line[..], &[&config.display().to_string()]].concat());
+
+    let (log, _) = wait_for("the log to name the fix", seconds(20), || {
+        let log = sidecar.log().split_whitespace().collect::<Vec<_>>().join(" ");
+        log.contains("Secret").then_some(log)
+    });
+    let fix = "run `hushwire init-site` with one more endpoint";
+    for said in [log, doctor_in_pod(&pod, &config, fix)] {
+        assert!(said.contains(fix) && !said.contains("`hushwire init`"), "{said}");
+    }
+}
+
+#[test]
+fn status_and_log_of_a_sidecar_need_nothing_of_a_host() {
+    let (lab, volume) = (Lab::new(2), Scratch::new("volume"));
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let config = volume.path().join("hushwire.toml");
+    fs::write(&config, shared_file(GOSSIP_ONLY, &identities)).unwrap();
+    let config = config.display().to_string();
+    // As by `docker exec`, in a container whose first process has the option.
+    let status = |number| {
+        let script = "\"$0\" status --config \"$1\" 2>&1; exit";
+        let container = ["--pid", "--fork", "--mount-proc", "sh", "-c", script, HUSHWIRE];
+        let line = [&container[..], &[&config, "--sidecar"]].concat();
+        let said = lab.machine(number).attempt("unshare", &line).stdout;
+        String::from_utf8_lossy(&said).split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let stopped = status(1);
+    assert!(stopped.ends_with("or the sidecar's log has the reason"), "{stopped}");
+
+    // The second member has not moved to the overlay.
+    let flags = ["--cluster.advertise-address=192.0.2.2:9094".to_owned()];
+    let _second = Alertmanager::start(lab.machine(2), &flags);
+    let sidecars = [1, 2].map(|number| {
+        let key = identities[number - 1].private_key.to_base64();
+        fs::write(volume.path().join(format!("{number}.private.key")), key).unwrap();
+        start_sidecar(lab.machine(number), number, volume.path())
+    });
+    let (outside, _) = wait_for("a warning in the status", seconds(30), || {
+        Some(status(2)).filter(|it| it.contains("gossips in plaintext"))
+    });
+    assert!(outside.contains("container must start through `hushwire exec`"), "{outside}");
+
+    let flags = ["--cluster.listen-address=10.99.0.1:9094", "--cluster.peer=10.99.0.2:9094"];
+    wait_for("the overlay", seconds(20), || status(1).contains("10.99.0.1/").then_some(()));
+    let _first = Alertmanager::start(lab.machine(1), &flags.map(String::from));
+    let advice = "still in plaintext: machine2; on machine2, run `hushwire doctor`";
+    wait_for(advice, seconds(60), || sidecars[0].log().contains(advice).then_some(()));
+
+    for said in [outside, sidecars[0].log(), sidecars[1].log()] {
+        assert!(!said.contains("hushwire attach") && !said.contains("systemctl"), "{said}");
+    }
+}
+
+#[test]
 fn pod_refuses_the_key_of_another_site_and_joins_when_the_secret_is_repaired() {
     let (lab, volume) = (Lab::new(2), Scratch::new("volume"));
     let identities = named(&["west-0", "east-0"]);
