@@ -8,39 +8,6 @@ use crate::config;
 use crate::deployment::Pod;
 use crate::process::ServiceEnvironment;
 
-/// The variables that `hushwire run` passes to the tunnel. Any other is Alertmanager's, and may
-/// hold a receiver's token. So are the variables of a service manager, such as `NOTIFY_SOCKET`.
-const TUNNEL_VARIABLES: &[&str] = &[
-    // hushwire itself.
-    "CREDENTIALS_DIRECTORY",
-    "HUSHWIRE_KEY_COPIES",
-    "JOURNAL_STREAM",
-    "KUBERNETES_SERVICE_HOST",
-    "LOG_LEVEL",
-    "NO_COLOR",
-    "POD_NAMESPACE",
-    "RUST_BACKTRACE",
-    "STATE_DIRECTORY",
-    // The start of `getent`, which resolves hosts and users.
-    "LANG",
-    "LC_ALL",
-    "LC_CTYPE",
-    "LD_LIBRARY_PATH",
-    "LD_PRELOAD",
-    "PATH",
-    // resolv.conf(5), hostname(7) and host.conf(5).
-    "HOSTALIASES",
-    "LOCALDOMAIN",
-    "RESOLV_ADD_TRIM_DOMAINS",
-    "RESOLV_HOST_CONF",
-    "RESOLV_MULTI",
-    "RESOLV_OVERRIDE_TRIM_DOMAINS",
-    "RESOLV_REORDER",
-    "RES_OPTIONS",
-];
-/// The same for the settings of nss-resolve(8) and nss_wrapper(1).
-const TUNNEL_PREFIXES: [&str; 2] = ["SYSTEMD_NSS_", "NSS_WRAPPER_"];
-
 pub(super) fn read() -> Environment {
     Environment {
         config: config::Environment {
@@ -66,14 +33,6 @@ pub(super) fn read() -> Environment {
         },
         state_directory: variable("STATE_DIRECTORY").map(Into::into),
     }
-}
-
-/// Returns the part of this process's environment that the tunnel of `hushwire run` gets.
-pub(super) fn of_tunnel() -> impl Iterator<Item = (OsString, OsString)> {
-    let is_passed = |name: &str| {
-        TUNNEL_VARIABLES.contains(&name) || TUNNEL_PREFIXES.iter().any(|it| name.starts_with(it))
-    };
-    std::env::vars_os().filter(move |(name, _)| name.to_str().is_some_and(is_passed))
 }
 
 /// Returns the Kubernetes pod of this process, if there is one.

@@ -14,6 +14,7 @@ mod mistyped;
 mod render;
 #[cfg(test)]
 mod tests;
+mod tunnel_environment;
 
 use std::ffi::OsString;
 use std::io::Write;

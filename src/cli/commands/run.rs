@@ -14,7 +14,7 @@ use rustix::process::geteuid;
 use super::up::DaemonArgs;
 use super::{Environment, Failure, remark};
 use crate::alertmanager::flags::Migration;
-use crate::cli::{environment, seconds};
+use crate::cli::{seconds, tunnel_environment};
 use crate::deployment::{Deployment, NOT_ROOT_FIX, RUN_VARIABLE};
 use crate::process::{LastKnownGood, supervisor};
 use crate::sys::user::User;
@@ -135,7 +135,7 @@ impl RunArgs {
     /// Returns a subcommand with the tunnel's files and environment.
     fn tunnel_command(&self, name: &str) -> Command {
         let mut command = self.subcommand(name);
-        command.env_clear().envs(environment::of_tunnel()).env(RUN_VARIABLE, "1");
+        command.env_clear().envs(tunnel_environment::variables()).env(RUN_VARIABLE, "1");
         command.stdin(Stdio::null());
         if let Some(directory) = &self.state_directory {
             command.env("STATE_DIRECTORY", directory);
