@@ -17,7 +17,7 @@ use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::deployment::platform::Platform;
 use crate::deployment::{Advice, Deployment};
 use crate::health::state::DaemonState;
-use crate::health::status::{ConfigurationStatus, InterfaceStatus, Status};
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, RELOAD_DELAYED, Status};
 use crate::health::warning::{Kind, Warning};
 use crate::overlay;
 use crate::process::drift::Drift;
@@ -209,6 +209,11 @@ fn check_file(
     let can_load = !recipe.lacks_drop_in();
     if running.problem.is_some() {
         can_load.then(|| Check::failed_here(Cause::RolledBack, ""))
+    } else if let Some(reason) =
+        running.refusal.as_ref().filter(|it| it.starts_with(RELOAD_DELAYED))
+    {
+        let fix = "repair that disk; until then, the old configuration stays in service";
+        Some(Check::diagnosed(Cause::NotReloaded, reason.clone(), fix.to_owned()))
     } else if let Some(reason) = &running.refusal {
         can_load.then(|| Check::failed_here(Cause::ReloadRefused, reason))
     } else if let Some(drift) = Drift::detect(status, facts.kept.parent()) {

@@ -20,6 +20,8 @@ use crate::tunnel::{Counters, SessionState, Symptom, Tcp, Trouble};
 /// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside
 /// the overlay.
 pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
+/// The first words of a refusal that is not final: the daemon applies the reload later by itself.
+pub(crate) const RELOAD_DELAYED: &str = "the reload is delayed";
 pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
 /// The state of a running hushwire at one moment.

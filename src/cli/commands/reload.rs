@@ -21,7 +21,7 @@ use crate::config::{loader, parser};
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
-use crate::health::status::Status;
+use crate::health::status::{RELOAD_DELAYED, Status};
 use crate::process::unit::{Unit, hooks};
 use crate::text::shell;
 
@@ -40,7 +40,8 @@ Example, after adding a machine to the file:
 
 Exit codes:
   0  done
-  1  refused, or no hushwire runs for that interface; nothing was changed
+  1  refused, or no hushwire runs for that interface; nothing was changed.
+     Only a reload that a stalled disk has delayed still follows
   2  the configuration has errors; nothing was changed"
 )]
 pub(crate) struct ReloadArgs {
@@ -119,6 +120,9 @@ pub(super) fn run(
 
     match outcome {
         ReloadOutcome::Done => Ok(writeln!(out, "{name} reloaded")?),
+        ReloadOutcome::Refused(reason) if reason.starts_with(RELOAD_DELAYED) => {
+            Err(Failure::failed(reason))
+        }
         ReloadOutcome::Refused(reason) => {
             Err(Failure::failed(format_args!("reload refused, nothing was changed: {reason}")))
         }

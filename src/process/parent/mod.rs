@@ -65,7 +65,7 @@ use crate::config::model::Config;
 use crate::config::{self, Mtu};
 use crate::container::driver::{self, Endpoint};
 use crate::deployment::Deployment;
-use crate::health::status::ParentStatus;
+use crate::health::status::{ParentStatus, RELOAD_DELAYED};
 use crate::overlay::{self, NetnsTarget, Overlay};
 use crate::process::channel::{FromWorker, ToWorker};
 use crate::process::error::Error;
@@ -444,8 +444,9 @@ impl Parent {
     /// Tells the client and the service manager that a reload still waits for the disk.
     fn report_stall(&mut self) {
         let path = self.outage_log.path().display();
-        let reason =
-            format!("the disk of {path} does not respond; the reload follows once it does");
+        let reason = format!(
+            "{RELOAD_DELAYED}: the disk of {path} does not respond; it follows once the disk does"
+        );
         warn!("{reason}");
         if let Some(active) = &mut self.active {
             active.refuse_reload(&reason, &mut self.service);

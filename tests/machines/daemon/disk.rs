@@ -69,7 +69,8 @@ fn old_worker_serves_until_the_disk_lets_a_reload_finish() {
     manager.wait_for("READY=1", seconds(30));
     manager.wait_for("WATCHDOG=1", seconds(10));
     assert_eq!(wait_for("the client's exit", seconds(30), || reload.ended()).0.code(), Some(1));
-    assert!(reload.log().contains("does not respond"), "{}", reload.log());
+    let said = reload.log();
+    assert!(said.contains("delayed: the disk") && !said.contains("refused"), "{said}");
     lab.machine(1).wait_for_echo(&overlay(2, Family::V4));
     assert_eq!((status().worker_pid, status().peers.len()), (worker, 2));
 
