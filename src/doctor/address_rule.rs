@@ -1,8 +1,8 @@
 //! Finds a rule of the host's firewall that drops the overlay's addresses, as Tailscale's does for
 //! 100.64.0.0/10. An added accept does not help against it: it comes too late, or does not last.
 //!
-//! This follows one gossip packet through the listed rules. A rule with a condition that is not
-//! understood counts as no match, so that an innocent rule is never blamed.
+//! This follows one gossip packet through the listed rules. A rule that is not understood counts as
+//! no match. So it is never blamed itself, but if it accepts the packet, a later rule can be.
 
 use std::net::IpAddr;
 use std::process::{Command, Stdio};
@@ -88,10 +88,12 @@ impl Ruleset {
                 Some(["drop" | "reject", ..]) if names_address => {
                     return Some(Fate::Dropped(chain, rule));
                 }
-                Some(["jump" | "goto", name, ..]) if depth < MAX_DEPTH => {
+                Some([verb @ ("jump" | "goto"), name, ..]) if depth < MAX_DEPTH => {
                     let next = self.0.iter().find(|it| it.table == chain.table && it.name == *name);
-                    if let Some(fate) = next.and_then(|next| self.follow(next, packet, depth + 1)) {
-                        return Some(fate);
+                    let fate = next.and_then(|next| self.follow(next, packet, depth + 1));
+                    // A packet does not come back from a goto.
+                    if fate.is_some() || *verb == "goto" {
+                        return fate;
                     }
                 }
                 _ => {}
@@ -129,11 +131,20 @@ fn verdict<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a
 
         let (is_wanted, rest) = rest.strip_prefix(&["!="]).map_or((true, rest), |it| (false, it));
         let (values, rest) = rest.split_first()?;
+        // The elements of a set are not understood if they have comments, counters or timeouts.
+        let is_address_condition = matches!(words, [_, "saddr" | "daddr", ..]);
+        if !is_wanted && is_address_condition && !values.split(',').all(is_address) {
+            return None;
+        }
         if values.split(',').any(has) != is_wanted {
             return None;
         }
         words = rest;
     }
+}
+
+fn is_address(value: &str) -> bool {
+    value.parse::<IpNet>().is_ok() || value.split('-').all(|end| end.parse::<IpAddr>().is_ok())
 }
 
 /// Returns true if an address, a prefix or a range has this address.
@@ -161,7 +172,8 @@ fn parse_nft(ruleset: &str) -> Vec<Chain> {
     let mut chains: Vec<Chain> = Vec::new();
     for table in format!("\n{ruleset}").split("\ntable ") {
         let Some((name, body)) = table.split_once(" {") else { continue };
-        if name.starts_with("inet hushwire_") {
+        let sees_tunnel = ["ip ", "ip6 ", "inet "].iter().any(|family| name.starts_with(family));
+        if !sees_tunnel || name.starts_with("inet hushwire_") {
             continue;
         }
 
@@ -319,10 +331,13 @@ mod tests {
             "ip saddr 100.64.0.0/10 meta mark 0x00000001 drop",
             "iifname \"hush0\" accept\n\t\tjump wan",
             "jump input",
+            "goto missing\n\t\tjump wan",
+            "ip saddr != @unknown drop",
         ] {
             assert_eq!(blamed(parse_nft(&listing(rules))), None, "{rules}");
         }
         assert_eq!(blamed(parse_nft(&listing("jump wan").replace("host", "hushwire_hush0"))), None);
+        assert_eq!(blamed(parse_nft(&listing("jump wan").replace("inet", "bridge"))), None);
     }
 
     #[test]
