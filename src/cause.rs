@@ -52,7 +52,7 @@ impl<'a> Context<'a> {
 /// Defines [`Cause`] from rows of `Variant = label, rank, manual section, advice { message, fix,
 /// trouble }`.
 ///
-/// The fix is the one for a host. A row names an [`Advice`] if another deployment needs other words.
+/// The fix is a host's. A row names an [`Advice`] if another deployment needs other words.
 ///
 /// The texts are format strings, so the compiler checks their placeholders. If there is a detail,
 /// the text after `+` is appended to the message, or `with_detail` replaces the message.

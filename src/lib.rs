@@ -46,7 +46,7 @@
 //! - [`cause`]: the reasons for failed gossip, with the label, rank, message and fix of each. It
 //!   never knows how a cause is detected.
 //! - [`deployment`]: how hushwire is deployed here: on a host, by `run`, as a sidecar or in a pod;
-//!   and the words of all advice that depends on that. It never knows what has failed.
+//!   and the words that replace a host's advice elsewhere. It never knows what has failed.
 //! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never
 //!   knows WireGuard, gossip or the configuration.
 //! - [`net`]: packet formats and offloads. It never knows a peer, and does no I/O.
@@ -99,6 +99,7 @@
 //!
 //! 1. Add a variant to `Deployment` in `deployment/mod.rs`, and detect it in `cli/detect.rs`.
 //! 2. `words` in `deployment/advice.rs` then fails to compile, until each `Advice` has its words.
+//! 3. Search for `Deployment::` and `is_run` to find the checks that only one deployment has.
 //!
 //! # A gossip datagram from Alertmanager to Alertmanager
 //!
@@ -149,7 +150,7 @@
 //! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
 //! 3. `alertmanager/convergence/joined/decision.rs`, `decide`: decides whether those members form
 //!    one cluster, and whether they include every live member of that cluster
-//! 4. `cli/commands/attach_plan.rs`, `plan`: decides how to restart the unit, and what to check then
+//! 4. `cli/commands/attach_plan.rs`, `plan`: decides how to restart the unit, and what to check
 //! 5. `alertmanager/install/attach.rs`, `apply`: restarts the unit, and rolls back unless the check
 //!    of step 3 passes again
 //!

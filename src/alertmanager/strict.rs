@@ -152,10 +152,10 @@ impl Confinement {
 }
 
 /// Returns what `strict` means in hushwire's own network namespace.
-pub(crate) fn in_own_namespace(config: &Config, is_sidecar: bool) -> Strict {
+pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
     match config.strict {
         Strict::Off => Strict::Off,
-        Strict::Users(_) if !is_sidecar => config.strict.clone(),
+        Strict::Users(_) if !shares_netns => config.strict.clone(),
         _ if is_elsewhere(config) => Strict::Off,
         _ => Strict::Namespace,
     }

@@ -17,10 +17,13 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the deployment in which a command runs. `pod` is the Kubernetes pod of this process.
 pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deployment {
-    if environment::variable(RUN_VARIABLE).is_some() || command.is_some_and(is_for_run) {
-        Deployment::Run { in_container: platform::is_in_container() }
+    let run = || Deployment::Run { in_container: platform::is_in_container() };
+    if matches!(command, Some(Command::Run(_))) || environment::variable(RUN_VARIABLE).is_some() {
+        run()
     } else if let Some(pod) = pod {
         Deployment::Pod(pod)
+    } else if command.is_some_and(is_beside_run) {
+        run()
     } else if is_in_sidecar(command) {
         Deployment::Sidecar
     } else {
@@ -28,10 +31,9 @@ pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deploym
     }
 }
 
-/// Returns true for `hushwire run`, and for a command that the operator has typed beside one.
-fn is_for_run(command: &Command) -> bool {
+/// Returns true for a command that the operator has typed beside a `hushwire run`.
+fn is_beside_run(command: &Command) -> bool {
     match command {
-        Command::Run(_) => true,
         Command::Check(check) => RunProcess::find(check.file.path()).is_some(),
         Command::Doctor(doctor) => is_tunnel_of_run(&doctor.running),
         Command::Reload(reload) => is_tunnel_of_run(&reload.running),

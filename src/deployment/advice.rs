@@ -28,6 +28,7 @@ pub(crate) enum Machine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Advice<'a> {
     // The tunnel.
+    /// Where no command starts it, the words are a clause such as "its log has the reason".
     StartTunnel,
     ReadLog,
     GrantPrivileges,
@@ -116,8 +117,8 @@ impl Advice<'_> {
             }
             // A second launcher in the wrapper would leave the first one in front of it.
             Self::FixWrapper => "start the wrapper itself instead of `hushwire run`, and let it \
-                end in `exec hushwire run`, with the present options, `--` and Alertmanager's \
-                binary; see \"Your own entrypoint\" in config/pod/README.md"
+                end in `exec hushwire run`, followed by your current options, `--` and \
+                Alertmanager's binary; see \"Your own entrypoint\" in config/pod/README.md"
                 .into(),
             Self::PassAllPeers => "restart `hushwire run`, which passes all peers".into(),
             Self::UseTimers => "start it through `hushwire run`".into(),
@@ -147,9 +148,11 @@ impl Advice<'_> {
                 which logs what it did; see config/pod/sidecar/README.md"
                 .into(),
             Self::MoveMember => ASK_DOCTOR.into(),
-            Self::RestoreLauncher => "Restore the launcher in its file, and deploy it again; \
-                `hushwire doctor` has the details"
-                .into(),
+            Self::RestoreLauncher => {
+                "Restore the launcher in the container's definition, and deploy \
+                it again; `hushwire doctor` has the details"
+                    .into()
+            }
             Self::ListenEverywhere => {
                 "give the launcher `--migrate=listen` on each machine, two minutes apart".into()
             }
@@ -201,12 +204,10 @@ impl Advice<'_> {
                 "give all sites the same peer blocks, and each pod its own key. To see what this pod has",
                 &check,
             ),
-            Self::CreatePrivateKey => {
-                "run `hushwire init-site` with one more endpoint, and update \
-                the chart and the Secret; see \"If a replica has no key\" in \
-                config/kubernetes/operations/README.md"
-                    .into()
-            }
+            Self::CreatePrivateKey => "for a new replica, run `hushwire init-site` with one more \
+                endpoint, and update the chart and the Secret; otherwise, restore the key in the \
+                Secret. See \"If a replica has no key\" in config/kubernetes/operations/README.md"
+                .into(),
             Self::CheckNetwork => kubectl(
                 "check the CNI plugin and the node, and that no pod, Service or node has an overlay address. To see the nodes",
                 "get pods --output wide",

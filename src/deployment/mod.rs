@@ -38,7 +38,10 @@ pub(crate) enum Deployment {
 impl Deployment {
     /// Returns true where the advice may assume the package, its units and `attach`.
     pub(crate) fn is_host(&self) -> bool {
-        matches!(self, Self::Host | Self::Unknown)
+        match self {
+            Self::Host | Self::Unknown => true,
+            Self::Run { .. } | Self::Sidecar | Self::Pod(_) => false,
+        }
     }
 
     pub(crate) fn is_run(&self) -> bool {
@@ -47,7 +50,10 @@ impl Deployment {
 
     /// Returns true if hushwire has its own container in Alertmanager's network namespace.
     pub(crate) fn is_sidecar(&self) -> bool {
-        matches!(self, Self::Sidecar | Self::Pod(_))
+        match self {
+            Self::Sidecar | Self::Pod(_) => true,
+            Self::Host | Self::Run { .. } | Self::Unknown => false,
+        }
     }
 }
 

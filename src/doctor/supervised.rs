@@ -44,7 +44,7 @@ pub(super) fn adapt(
 
     if supervisor.is_member_alone() {
         checks.retain(|check| !is_about_absent_member(check));
-        let log = Advice::StartTunnel.or(&facts.deployment, "");
+        let log = Advice::StartTunnel.or(&facts.deployment, "its log has the reason");
         let alone = Check::failed_here(Cause::RunningAlone, "")
             .with_fix(format!("it joins by itself once the tunnel is up. Otherwise, {log}"));
         checks.push(alone.about(Subject::Alertmanager));

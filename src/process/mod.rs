@@ -4,7 +4,7 @@
 //! [`worker`] has no capabilities, and reads keys and packets. They communicate over a [`channel`].
 //! A bare device (`hushwire wg0`, [`bare`]) has one process. [`unit`](mod@unit) is the systemd
 //! service that runs them. Without systemd, the [`supervisor`] of `hushwire run` starts them
-//! together with Alertmanager.
+//! together with Alertmanager. [`drift`] compares the file with what those processes have loaded.
 
 mod bare;
 mod channel;

@@ -39,8 +39,9 @@ const PORT_ATTEMPTS: usize = 16;
 
 /// The fix for a privileged port.
 pub(super) const LOW_PORT_FIX: &str = "a port below 1024 needs CAP_NET_BIND_SERVICE, and a restart if \
-    hushwire is running: add that capability to its container, or to AmbientCapabilities= and \
-    CapabilityBoundingSet= of its unit; or use a port above 1023";
+    hushwire is running: start it as root, grant that capability to its container or its unit \
+    (under [Service]: AmbientCapabilities=CAP_NET_BIND_SERVICE, \
+    CapabilityBoundingSet=CAP_NET_BIND_SERVICE), or use a port above 1023";
 
 /// Number of underlay sockets: one for IPv4, one for IPv6.
 pub const SOCKETS: usize = 2;

@@ -87,7 +87,7 @@ pub(super) fn run(
     let Valid { config, keys, risks } = validate(path, environment, deployment)?;
     risks.iter().for_each(|risk| warn(risk));
     let (place, member) = (place_of(path, &config), arguments.member.as_deref());
-    let report = check_report::report(&config, &keys, place, member, environment)?;
+    let report = check_report::report(&config, &keys, place, member, environment, deployment)?;
     Ok(writeln!(out, "{report:#}")?)
 }
 

@@ -31,6 +31,7 @@ pub(super) fn report(
     place: &Path,
     member: Option<&str>,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Result<Value, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("--json needs root, to see every Alertmanager"));
@@ -55,7 +56,7 @@ pub(super) fn report(
         },
         "member": {
             "state": state,
-            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit, &Deployment::Host)})),
+            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit, deployment)})),
             "awaits_peers": awaits_peers,
             "peers_outside": peers_outside,
             "launcher": process.is_some_and(|it| it.launch_mode().is_some()),

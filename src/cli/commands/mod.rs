@@ -245,17 +245,13 @@ fn start_command_by(file: &Path, verb: &str) -> String {
 
 /// Returns the failure to reach hushwire, with its fix.
 fn unanswered(error: ClientError, running: &Running, deployment: &Deployment) -> Failure {
-    if let ClientError::NotRunning { interface, .. } = &error {
-        if let Some(advice) = Advice::StartTunnel.words(deployment, Machine::This) {
-            let problem = match deployment.is_run() {
-                true => supervised::NOT_STARTED.to_owned(),
-                false => format!("no hushwire runs for interface {interface}"),
-            };
-            return Failure::failed(format_args!("{problem}; `hushwire doctor` or {advice}"));
-        }
-        if let Some((problem, fix)) = supervised::in_container(running.file.path()) {
-            return Failure::failed(format_args!("{problem}; {fix}"));
-        }
+    if let Some(text) = describe_stopped(&error, deployment) {
+        return Failure::failed(text);
+    }
+    if matches!(error, ClientError::NotRunning { .. })
+        && let Some((problem, fix)) = supervised::in_container(running.file.path())
+    {
+        return Failure::failed(format_args!("{problem}; {fix}"));
     }
 
     let error = error.with_start(|| start_command(running.file.path()));
@@ -264,6 +260,17 @@ fn unanswered(error: ClientError, running: &Running, deployment: &Deployment) ->
         _ => "",
     };
     Failure::failed(format_args!("{error}{note}"))
+}
+
+/// Describes a tunnel that does not run, in a deployment that has no command to start it.
+fn describe_stopped(error: &ClientError, deployment: &Deployment) -> Option<String> {
+    let ClientError::NotRunning { interface, .. } = error else { return None };
+    let log_has_reason = Advice::StartTunnel.words(deployment, Machine::This)?;
+    let problem = match deployment.is_run() {
+        true => supervised::NOT_STARTED.to_owned(),
+        false => format!("no hushwire runs for interface {interface}"),
+    };
+    Some(format!("{problem}; `hushwire doctor` or {log_has_reason}"))
 }
 
 /// Returns the name of the interface from the arguments, else from the configuration, else `hush0`.

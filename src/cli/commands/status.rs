@@ -10,7 +10,9 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Environment, Failure, interface_name, remark, start_command, unanswered};
+use super::{
+    Environment, Failure, describe_stopped, interface_name, remark, start_command, unanswered,
+};
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
@@ -125,7 +127,8 @@ fn watch(
                 last_error.clear();
                 continue;
             }
-            Err(error) => error.with_start(|| start.clone()).to_string(),
+            Err(error) => describe_stopped(&error, deployment)
+                .unwrap_or_else(|| error.with_start(|| start.clone()).to_string()),
         };
         if !arguments.json {
             text = error + "\n";
@@ -208,9 +211,9 @@ fn local_warnings(
 
 /// Returns how an Alertmanager outside the overlay gets onto it.
 fn outside_fix(status: &Status, deployment: &Deployment) -> Option<String> {
-    // `hushwire run` always has the launcher. The daemon's warning points to `doctor`, which knows
-    // the step of a move.
-    if deployment.is_run() {
+    // Elsewhere, the member may have the launcher already, and be between two deploys. The daemon's
+    // warning points to `doctor`, which can tell.
+    if !deployment.is_host() {
         return None;
     }
 

@@ -110,7 +110,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let mode = Mode {
         watch: (arguments.watch || arguments.sidecar).then(|| environment.config.clone()),
-        is_sidecar: arguments.sidecar,
+        shares_netns: arguments.sidecar,
         deployment: deployment.clone(),
     };
     run_parent(mode, arguments.daemon.options(environment), environment)

@@ -60,7 +60,7 @@ pub(super) struct Active {
     worker: Option<Child>,
     overlay: ManagedOverlay,
     current: Generation,
-    is_sidecar: bool,
+    shares_netns: bool,
     /// The worker's summary of its peers. Empty until packets can pass.
     summary: String,
     /// True once the tunnel has become ready with this configuration.
@@ -86,14 +86,14 @@ impl Active {
     pub(super) fn new(
         current: Generation,
         overlay: ManagedOverlay,
-        is_sidecar: bool,
+        shares_netns: bool,
         deployment: &Deployment,
     ) -> Self {
         let mut active = Self {
             worker: None,
             overlay,
             current,
-            is_sidecar,
+            shares_netns,
             summary: String::new(),
             is_proven: false,
             refusal: None,
@@ -250,11 +250,11 @@ impl Active {
 
     /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of
     /// removed files.
-    pub(super) fn restore_sockets(&mut self, service: &Service) -> u64 {
+    pub(super) fn restore_sockets(&mut self, service: &Service, deployment: &Deployment) -> u64 {
         let Generation { config, sockets, .. } = &mut self.current;
         let worker = self.worker.as_ref();
 
-        let removed = sockets.restore(&config.interface.name, worker);
+        let removed = sockets.restore(&config.interface.name, worker, deployment);
         for path in &removed {
             warn!("another program had removed {}: corrected", path.display());
         }
@@ -335,7 +335,8 @@ impl Active {
     /// about an Alertmanager outside the overlay has changed.
     fn update_exposure(&mut self, observed: &NamespaceSockets) {
         let before = self.exposure.warning();
-        if let Some(rules) = self.exposure.update(&self.current.config, self.is_sidecar, observed) {
+        if let Some(rules) = self.exposure.update(&self.current.config, self.shares_netns, observed)
+        {
             self.overlay.set_strict(rules);
         }
         if self.exposure.warning() != before {

@@ -64,7 +64,7 @@ impl Exposure {
     pub(super) fn update(
         &mut self,
         config: &Config,
-        is_sidecar: bool,
+        shares_netns: bool,
         observed: &NamespaceSockets,
     ) -> Option<[Option<Confined>; 2]> {
         if self.observed.as_ref() == Some(observed) {
@@ -73,7 +73,7 @@ impl Exposure {
         self.observed = Some(observed.clone());
 
         let expects_member = config.interface.has_alertmanager;
-        let own = strict::in_own_namespace(config, is_sidecar);
+        let own = strict::in_own_namespace(config, shares_netns);
         let is_here = expects_member && observed.there.is_none();
         let here = self.here.update(&own, config, &observed.here, is_here);
         let all = if config.is_strict() { Strict::Namespace } else { Strict::Off };

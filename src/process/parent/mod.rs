@@ -129,8 +129,8 @@ pub struct Options {
 pub(crate) struct Mode {
     /// Where the key files are, if changed files are to be reloaded.
     pub(crate) watch: Option<config::Environment>,
-    /// True if the network namespace is Alertmanager's own.
-    pub(crate) is_sidecar: bool,
+    /// `--sidecar`: the network namespace is Alertmanager's own.
+    pub(crate) shares_netns: bool,
     pub(crate) deployment: Deployment,
 }
 
@@ -201,7 +201,7 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
 /// The event loop. It decides the order of the steps; its parts own the state.
 struct Parent {
     force_docker_plugin: bool,
-    is_sidecar: bool,
+    shares_netns: bool,
     deployment: Deployment,
     /// True if a failed start is retried instead of ending the process, as in a sidecar, whose exit
     /// would mark its pod as not ready.
@@ -237,8 +237,8 @@ impl Parent {
 
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
-            is_sidecar: mode.is_sidecar,
-            waits_for_fix: mode.is_sidecar || mode.deployment.is_run(),
+            shares_netns: mode.shares_netns,
+            waits_for_fix: mode.shares_netns || mode.deployment.is_run(),
             deployment: mode.deployment,
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
@@ -267,7 +267,7 @@ impl Parent {
         let mut firewall = FirewallWatch::new();
         // Detect the exit of the container whose namespace we share. The worker does that too, but
         // a sidecar has no worker while it waits for a failed start to be fixed.
-        let mut netns = self.is_sidecar.then(|| NetnsWatcher::watch(&self.deployment));
+        let mut netns = self.shares_netns.then(|| NetnsWatcher::watch(&self.deployment));
         let timer = Timer::new()?;
         let mut exit_at = None;
 
@@ -597,7 +597,7 @@ impl Parent {
                 .take()
                 .filter(|tun| config.docker_plugin || tun.name() == config.interface.name);
             let overlay = ManagedOverlay::new(declaration, tun);
-            self.active = Some(Active::new(next, overlay, self.is_sidecar, &self.deployment));
+            self.active = Some(Active::new(next, overlay, self.shares_netns, &self.deployment));
             return Ok(Replaced::default());
         };
 
@@ -761,7 +761,7 @@ impl Parent {
         self.poll_files()?;
 
         let Some(active) = &mut self.active else { return Ok(()) };
-        self.status.corrections += active.restore_sockets(&self.service);
+        self.status.corrections += active.restore_sockets(&self.service, &self.deployment);
         active.tick(elapsed);
         if active.worker().is_none() && self.startup.respawn(active.loaded())? {
             self.status.worker_restarts += 1;

@@ -18,6 +18,7 @@ use crate::config::model::Config;
 use crate::container::driver;
 use crate::control::metrics;
 use crate::control::uapi::{self, BindError, SocketFile};
+use crate::deployment::Deployment;
 use crate::health::warning::{Kind, Warning};
 use crate::process::PREDECESSOR_TIMEOUT;
 use crate::process::channel::{Socket, ToWorker};
@@ -125,7 +126,12 @@ impl Sockets {
     ///
     /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no
     /// hushwire.
-    pub(super) fn restore(&mut self, interface: &str, worker: Option<&Child>) -> Vec<PathBuf> {
+    pub(super) fn restore(
+        &mut self,
+        interface: &str,
+        worker: Option<&Child>,
+        deployment: &Deployment,
+    ) -> Vec<PathBuf> {
         type Listen<'a> = &'a dyn Fn() -> Result<Listener, BindError>;
         let all: [(_, _, Listen<'_>); 2] = [
             (Socket::Control, Some(&mut self.control), &|| uapi::listen_for(interface)),
@@ -146,12 +152,12 @@ impl Sockets {
                 // systemd creates the socket's directory. If it was removed, the service's user
                 // lacks the permission to recreate it.
                 Err(BindError::System(path, error))
-                    if error.kind() == io::ErrorKind::PermissionDenied =>
+                    if error.kind() == io::ErrorKind::PermissionDenied && deployment.is_host() =>
                 {
                     let fix = "restart the service, which creates its directory";
                     problem = Some(format!("cannot recreate {}: {error}; {fix}", path.display()));
                 }
-                Err(error) => problem = Some(error.to_string()),
+                Err(error) => problem = Some(error.describe(deployment)),
             }
         }
 

@@ -131,7 +131,7 @@ fn status_and_log_of_a_sidecar_need_nothing_of_a_host() {
     let (outside, _) = wait_for("a warning in the status", seconds(30), || {
         Some(status(2)).filter(|it| it.contains("gossips in plaintext"))
     });
-    assert!(outside.contains("container must start through `hushwire exec`"), "{outside}");
+    assert!(outside.contains("gossips in plaintext; run `hushwire doctor`"), "{outside}");
 
     let flags = ["--cluster.listen-address=10.99.0.1:9094", "--cluster.peer=10.99.0.2:9094"];
     wait_for("the overlay", seconds(20), || status(1).contains("10.99.0.1/").then_some(()));
