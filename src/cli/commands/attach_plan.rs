@@ -52,8 +52,8 @@ pub(super) enum ClusterCheck {
     Rejoined,
     /// After the restart, the members on the overlay must be one cluster, or it is rolled back.
     NotSplit,
-    /// The same, even without a restart. There is nothing to roll back to, so the command only
-    /// fails.
+    /// The members on the overlay must be one cluster, whether or not this one was restarted. An
+    /// earlier command has moved it, so a failure causes no rollback.
     StillNotSplit,
 }
 

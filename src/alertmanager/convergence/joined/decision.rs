@@ -66,8 +66,8 @@ pub(super) struct MemberFacts {
     pub(super) closed: Vec<Member>,
     /// For each of the others, what went wrong.
     pub(super) unusable: Vec<String>,
-    /// The listed members that have answered a ping at the address that they advertise, but have not
-    /// answered on the overlay.
+    /// The listed members that have answered a ping at the address that they advertise, but not on
+    /// the overlay.
     pub(super) live_elsewhere: Alive,
 }
 
@@ -128,7 +128,7 @@ impl Judge {
     ) -> Result<Joined, Obstacle> {
         let MemberFacts { responders, closed, unusable, live_elsewhere } = members;
 
-        // The local member must answer. Another machine may have no member, but none that is mute.
+        // The local member must answer. Any other must answer too, or refuse the connection.
         let own_closed = closed.iter().find(|it| *it == machines.own()).cloned();
         if own_closed.is_some() || !unusable.is_empty() {
             return Err(Obstacle::NoAnswer { own_closed, unusable });
@@ -138,11 +138,13 @@ impl Judge {
             closed.iter().map(|it| format!("on {}, nothing listens on {}", it.name, it.address)),
         );
 
-        // A move would leave a live member behind, or the cluster is split already. A lone responder
-        // has no split to report beyond the members that it cannot reach.
+        // A move would leave a live member behind, or the cluster is split already.
         let out_of_reach = self.update_out_of_reach(&responders, live_elsewhere);
-        let has_splits_to_report = out_of_reach.is_empty() || responders.len() > 1;
-        let splits = if has_splits_to_report { splits(&responders) } else { Vec::new() };
+        let splits = match responders.len() {
+            // "No other member answers" would only repeat that the others are out of reach.
+            1 if !out_of_reach.is_empty() => Vec::new(),
+            _ => splits(&responders),
+        };
         if !out_of_reach.is_empty() || !splits.is_empty() {
             let is_any_closed = !closed.is_empty();
             return Err(Obstacle::NotOneCluster { out_of_reach, splits, absent, is_any_closed });

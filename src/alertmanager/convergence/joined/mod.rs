@@ -8,8 +8,8 @@
 //! through the tunnel now and then. This fails the check only on that member's own machine, because
 //! in a new cluster and during a repair, the other members stay blocked until their turn comes.
 //!
-//! This file gathers the facts. [`decision`] judges them without I/O, and [`obstacle`] has the words
-//! for each outcome.
+//! This file gathers the facts. [`decision`] judges them without I/O, and [`obstacle`] has the
+//! words for each outcome.
 
 mod decision;
 mod obstacle;
@@ -138,7 +138,7 @@ fn gather_local(
     status: &DaemonState,
 ) -> LocalFacts {
     let reports = match fetch_cluster(&status.interface.name) {
-        // An older daemon cannot query the other machines. The members' responses then decide alone.
+        // An older daemon cannot query the other machines. The members then decide alone.
         Err(ClientError::NotHushwire(_)) => Ok(Cluster::default()),
         reports => reports.map_err(|error| error.to_string()),
     };
