@@ -19,7 +19,8 @@ const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in confi
 pub(super) fn next_step(flags: &Flags, config: &Config) -> Check {
     let failure = |message: &str, fix| Check::diagnosed(Cause::Migration, message.to_owned(), fix);
     if config.is_strict() {
-        let fix = "delete it from the shared file on all machines, and restart `hushwire run` here";
+        let fix =
+            "delete strict from the shared file on all machines, and restart `hushwire run` here";
         return failure("it gossips outside the overlay, and strict blocks that", fix.to_owned());
     }
 

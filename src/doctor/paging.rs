@@ -56,13 +56,14 @@ pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
 
 /// Names what [`check`] has ruled out. Other causes of duplicates are beyond it.
 fn describe_checked(observed: &Observed) -> String {
-    let checked = "it has no short group_interval, failed peer, failed notification or alerts that differ by replica";
+    let checked =
+        "it has no short group_interval, failed peers, failed notifications or replica labels";
     if observed.flags.is_none() {
         format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
     } else if observed.process.is_none() && observed.duration(START_DELAY).is_some() {
         format!("{checked}; not visible here: whether its {START_DELAY} has passed")
     } else {
-        format!("{checked}, and is in no start delay")
+        format!("{checked}, and no start delay")
     }
 }
 

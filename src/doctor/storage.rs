@@ -32,7 +32,7 @@ pub(super) fn check(supervisor: RunProcess) -> Option<Check> {
         }
         Some(Ok(())) => {
             return Some(Check::passed(format!(
-                "it can write its storage, {shown}: the permissions allow it, but free space is not checked"
+                "it can write its storage, {shown} (permissions only; free space is not checked)"
             )));
         }
         Some(Err(Errno::NOENT)) => return None,

@@ -190,8 +190,8 @@ fn validate(
     Ok(Valid { config, keys, risks })
 }
 
-/// Prints the warnings of `check` about a file that `reload` has read. Conflicts with the machine
-/// are not among them, because the daemon reports those.
+/// Prints the warnings of `check` about the settings that `reload` has read. The daemon itself
+/// reports conflicts with the machine, and files that it cannot read.
 pub(super) fn warn_of_file(config: &Config, environment: &Environment, deployment: &Deployment) {
     config.warnings.iter().for_each(remark);
 

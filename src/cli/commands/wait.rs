@@ -45,7 +45,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
     group = ArgGroup::new("members").multiple(true),
     verbatim_doc_comment,
     after_long_help = "\
-Examples. A start script lets the launcher wait, so Alertmanager always starts:
+Example for a start script, where Alertmanager must start even after a timeout:
   hushwire exec --wait=10 -- alertmanager ...
 On each machine, before the first member moves to the overlay:
   hushwire wait --tunnels

@@ -42,7 +42,7 @@ const RARE_SIGNALS: [Signal; 5] =
 /// message. A clean exit needs that too: Alertmanager's own message cannot reach the members that
 /// are outside the overlay.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
-/// How long the tunnel may take to stop, and after it the other children.
+/// How long the tunnel may take to stop. The other children then get the same time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an Alertmanager may outlive its wrapper at a stop.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(20);

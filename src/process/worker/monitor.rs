@@ -354,8 +354,8 @@ impl Monitor {
             }
 
             let mut responses = queries.run(query).await?;
-            // The reports are at most half a second old, however slow the link is: the query ignores
-            // later ones.
+            // The reports are at most half a second old, however slow the link is: the query
+            // ignores later ones.
             let now = unix_time();
             let (mut outside, mut clock_offsets) = (Vec::new(), BTreeMap::new());
             for machine in &mut machines {
