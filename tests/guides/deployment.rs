@@ -137,6 +137,17 @@ fn every_shell_block_has_a_name() {
     }
 }
 
+/// Alertmanager's distroless image has no other tool.
+#[test]
+fn commands_run_only_amtool_in_the_container_of_alertmanager() {
+    let text = PAGES.concat().replace("\\\n", " ");
+    let commands: Vec<_> = text.split("-c alertmanager -- ").skip(1).collect();
+    assert!(!commands.is_empty());
+    for command in commands {
+        assert_eq!(command.split_whitespace().next(), Some("amtool"));
+    }
+}
+
 /// Returns the entries of all lists with this key, at any depth.
 fn entries<'a>(node: &'a Yaml<'a>, list: &str) -> Vec<&'a Yaml<'a>> {
     let own = node.as_mapping_get(list).and_then(Yaml::as_sequence).into_iter().flatten();

@@ -32,8 +32,10 @@ reconciled() {
   k wait "alertmanager/${POD#*-}" --for condition=Reconciled --timeout "${TIMEOUT}s"
 }
 
-# Stands in for the operator's config reloader.
+# Stands in for the Secret that the operator generates, and for its config reloader.
 load_configuration() {
+  configuration | gzip | k create secret generic "$POD-generated" --from-file alertmanager.yaml.gz=/dev/stdin --dry-run=client --output yaml |
+    k apply --filename -
   until_true each has_configuration "$(configuration)"
   each reload
 }
