@@ -11,12 +11,14 @@ extraArgs:
   cluster.label: hushwire
 podLabels:
   hushwire: member
-# A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
 podAnnotations:
+  # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
   traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
   traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
   config.linkerd.io/skip-inbound-ports: "9094,51820"
   config.linkerd.io/skip-outbound-ports: "9094,51820"
+  # Otherwise these volumes keep the cluster autoscaler from removing the node. It allows no space in the list.
+  cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
 extraInitContainers:
   - name: hushwire-launcher
     image: &image hushwire:0.14.0 # in your registry

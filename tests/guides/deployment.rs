@@ -181,6 +181,32 @@ fn lists_spell_out_what_the_api_server_would_add() {
     }
 }
 
+/// The cluster autoscaler splits the annotation at its commas, and trims nothing.
+#[test]
+fn autoscaler_may_evict_our_local_volumes_and_no_others() {
+    const ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
+    let stack = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
+    let chart = load(include_str!("../../config/kubernetes/alertmanager-chart.yaml"));
+    let manifest = include_str!("../../config/pod/kubernetes/alertmanager.yaml");
+    let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
+
+    // The first two tests cover the other files for the operator.
+    let (spec, pod) =
+        (&stack["alertmanager"]["alertmanagerSpec"], &statefulset["spec"]["template"]);
+    for (annotations, volumes) in [
+        (&spec["podMetadata"]["annotations"], entries(spec, "volumes")),
+        (&chart["podAnnotations"], entries(&chart, "extraVolumes")),
+        (&pod["metadata"]["annotations"], entries(pod, "volumes")),
+    ] {
+        let local = volumes
+            .iter()
+            .filter(|it| it.contains_mapping_key("hostPath") || it.contains_mapping_key("emptyDir"))
+            .filter_map(|it| it["name"].as_str());
+        let ours: Vec<_> = local.filter(|name| name.starts_with("hushwire-")).collect();
+        assert_eq!(annotations[ANNOTATION].as_str(), Some(ours.join(",").as_str()));
+    }
+}
+
 /// A symbolic link breaks in a copy of the chart, and Flux drops it.
 #[test]
 fn chart_has_copies_of_the_alerts_and_the_dashboard() {

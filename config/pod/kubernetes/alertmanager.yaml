@@ -89,12 +89,14 @@ spec:
     metadata:
       labels:
         app: alertmanager
-      # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
       annotations:
+        # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
         traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
         traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
         config.linkerd.io/skip-inbound-ports: "9094,51820"
         config.linkerd.io/skip-outbound-ports: "9094,51820"
+        # Otherwise these volumes keep the cluster autoscaler from removing the node. It allows no space in the list.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
     spec:
       affinity:
         podAntiAffinity:

@@ -45,11 +45,21 @@ persistent_volumes() {
   check_result
   until_true each sees 2
   until_true each has_silence
+  [[ $MODE != own ]] || drain_needs_its_option
   guide block:kubernetes-remove-sidecars
   guide block:kubernetes-uninstall
   guide block:kubernetes-namespace-back
   until_true each has_silence
   clear_site
+}
+
+# A dry run, because other sites share the node.
+drain_needs_its_option() {
+  local drain
+  k label pod "$POD-0" drained=yes
+  drain="$(guide_block block:kubernetes-drain | sed s/NODE/node3/) --pod-selector drained --dry-run=server"
+  fails 'local storage' run <<<"${drain/--delete-emptydir-data/}"
+  run <<<"$drain" | grep "evicting pod $site/$POD-0"
 }
 
 # The test clusters have no storage class.

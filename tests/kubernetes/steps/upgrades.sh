@@ -47,8 +47,9 @@ upgrade() {
   until_true everywhere has_silence
   each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
-  # With today's wait, today's files must then replace no pod.
+  # With today's wait and annotation, today's files must then replace no pod.
   sed s/--wait=5/--wait=60/ "$OLD_RELEASES/0.6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
+  add_autoscaler_annotation values-of-0.6.yaml
   stack_command_of_0_6 | sed "s#config/kubernetes/kube-prometheus-stack#values-of-0.6#; s#config/kubernetes/#$OLD_RELEASES/0.6/&#g" | run
   rolled_out
   each has_image "$image" || fail 'the site was not upgraded'
@@ -56,6 +57,11 @@ upgrade() {
   until_true everywhere has_silence
   (($(at west metric "$POD-0" alertmanager_cluster_peers_left_total) <= left + 2)) ||
     fail 'more members have left than were replaced'
+}
+
+# add_autoscaler_annotation FILE: copies it to an earlier release's values, as the notes on upgrading say.
+add_autoscaler_annotation() {
+  grep safe-to-evict config/kubernetes/stack-sidecar.yaml | sed -i '/skip-outbound-ports/r /dev/stdin' "$1"
 }
 
 has_site_file() {
@@ -104,6 +110,7 @@ upgrade_from_0_7() {
   # The notes on upgrading.
   sed -i 's/--wait=5/--wait=60/; /additionalConfigString:/,$d' spare-sidecar.yaml
   sed -n '/ additionalConfig:/,$p' config/kubernetes/stack-sidecar.yaml >>spare-sidecar.yaml
+  add_autoscaler_annotation spare-sidecar.yaml
   guide_block block:kubernetes-update-chart | sed 's#west.toml#peers/&#' | run
   guide block:kubernetes-update-stack
   guide_block block:kubernetes-wait | sed s/NEW_TEXT/--wait=60/ | run
