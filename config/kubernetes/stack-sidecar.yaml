@@ -107,6 +107,12 @@ alertmanager:
           {{- end }}
         {{- end }}
 
+        {{- /* The chart passes its own value and both additional fields to the resource. */}}
+        {{- $isHost := list $spec.hostNetwork $spec.additionalConfig.hostNetwork | toStrings | has "true" }}
+        {{- if or $isHost (default "" $spec.additionalConfigString | regexMatch "(?m)^[^#]*hostNetwork.?: *true") }}
+          {{- fail "hushwire does not support hostNetwork: the cluster would split, and a firewall table would stay on the nodes. Turn hostNetwork off in alertmanagerSpec, or do without hushwire's values file" }}
+        {{- end }}
+
         {{- /* Each list must have hushwire's entries. */}}
         {{- $needed := dict "initContainers" (list "hushwire-launcher") "containers" (list "alertmanager" "hushwire") }}
         {{- $replaced := list }}

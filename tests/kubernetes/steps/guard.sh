@@ -11,11 +11,21 @@ guard() {
   guard_refuses 'has a name twice' '/name: hushwire-run, emptyDir/p'
   sed -i '0,/hushwire-run, emptyDir/s//joined, emptyDir/' ours.yaml
   guard_accepts | grep '"name":"joined"'
+  guard_refuses_host_network
   guard_beside_own_values
   guard_with_copied_defaults
   guard_looks_up
   guard_below_an_umbrella
   [[ $(stack_manifest && pod_ids) == "$before" ]] || fail 'the stack has changed'
+}
+
+guard_refuses_host_network() {
+  local own
+  for own in 'hostNetwork: true' 'additionalConfig: {hostNetwork: true}' 'additionalConfigString: "sha: own\nhostNetwork: true"'; do
+    guard_refuses 'does not support hostNetwork' '' "$own"
+    sed -i 's/true/false/; s/Spec: {/&hostUsers: false, /' own.yaml
+    guard_accepts >/dev/null
+  done
 }
 
 guard_beside_own_values() {
