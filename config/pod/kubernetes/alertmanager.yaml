@@ -4,6 +4,9 @@
 #
 # Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
 # `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.
+#
+# To add a replica, first apply its block, its key and its entry in the volume. Raise `replicas` only when
+# `hushwire status` lists it in each running pod, or the new pod starts without the silences.
 apiVersion: v1
 kind: Namespace
 metadata:

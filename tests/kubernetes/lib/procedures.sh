@@ -91,6 +91,11 @@ update_peers() {
   at east guide block:kubernetes-update-chart-of-sites
 }
 
+# wait_for_peer NAME
+wait_for_peer() {
+  guide_block block:kubernetes-wait-for-peers | sed "s/NEW_PEER/$1/" | run
+}
+
 # init_west EDIT: repeats the guide's init-site for west, edited by a command of sed.
 init_west() {
   pick block:kubernetes-sites-keys 'init-site west' | sed "$1" | run

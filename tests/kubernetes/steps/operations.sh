@@ -28,6 +28,8 @@ scale_up() {
   init_west 's/ >/ west.example.org:31822&/'
   update_peers
   guide block:kubernetes-update-secret
+  wait_for_peer west-2
+  at east wait_for_peer west-2
   edit_spec 'replicas: 3'
   roll_out
   until_true everywhere sees 5

@@ -112,7 +112,8 @@ later_site() {
   load_configuration
   guide block:kubernetes-silence-members
   guide block:kubernetes-update-chart-of-sites
-  until_true each status_has '.peers | length == 3'
+  wait_for_peer east-0
+  each status_has '.peers | length == 3' || fail 'the wait has passed without the new peers'
   at east second_site "$(cluster_label)"
   [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
   new_sites_page_once
