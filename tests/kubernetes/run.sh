@@ -40,6 +40,8 @@ main() {
   step 'the checks of the guide pass' until_true checks
   step 'the chart refuses invalid values' invalid_values
   with_history step 'the chart renders with the defaults of 0.4' old_defaults
+  step 'all recipes for the alerts render one file' recipes_share_one_file
+  with_history step "the last release's values render the same file" same_config_as_last_release
   step 'the Services ask Argo CD for a server-side apply' server_side_annotation
   step "migrating a live cluster of the community's chart" at solo migration
   step 'its uninstall keeps the silences' at solo uninstall

@@ -17,7 +17,7 @@ commonLabels: {}
 network: []
 # Blocks gossip outside the tunnel. If a VM shares the file, name its Alertmanager's user; pods need no user.
 strict: true
-# More TOML sections, such as [gossip]. See hushwire.toml(5).
+# More TOML sections, such as [gossip], or [metrics] for a Prometheus without the operator. See hushwire.toml(5).
 extraConfig: ""
 
 service:
@@ -56,7 +56,7 @@ podSelector:
 
 # These need the Prometheus operator. kube-prometheus-stack selects them by the label `release: ITS-RELEASE-NAME`.
 podMonitor:
-  # Also adds [metrics] to hushwire.toml.
+  # Also adds [metrics] to hushwire.toml, unless extraConfig has it. The port must be 9586.
   enabled: false
   labels: {}
 prometheusRule:

@@ -5,6 +5,9 @@
 # Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
 # `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.
 #
+# A pod that has joined nobody is Ready, so turn on the alerts: config/kubernetes/setups/README.md has the scrape jobs
+# and the rules.
+#
 # To add a replica, first apply its block, its key and its entry in the volume. Raise `replicas` only when
 # `hushwire status` lists it in each running pod, or the new pod starts without the silences.
 apiVersion: v1
@@ -26,6 +29,9 @@ data:
     allow = ["tcp/9094", "udp/9094", "icmp"]
     network = "172.29.94.0/24"
     strict = true
+
+    [metrics]
+    listen = ":9586"
 
     [[peer]]
     name = "alertmanager-0"
@@ -93,6 +99,7 @@ spec:
     metadata:
       labels:
         app: alertmanager
+        hushwire: member
       annotations:
         # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
         traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
@@ -161,6 +168,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+          ports:
+            - name: hushwire
+              containerPort: 9586
+              protocol: TCP
           # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
           lifecycle:
             preStop:

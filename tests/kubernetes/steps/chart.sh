@@ -64,6 +64,31 @@ old_defaults() {
   [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
 }
 
+# Sites with different files would fire HushwireConfigInconsistent.
+recipes_share_one_file() {
+  local files
+  guide_block block:kubernetes-operator-values >operator.yaml
+  guide_block block:kubernetes-metrics-values >metrics.yaml
+  render_config --values config/kubernetes/stack-chart.yaml >of-stack.yaml
+  grep --fixed-strings '[metrics]' of-stack.yaml
+  for files in operator.yaml metrics.yaml operator.yaml,metrics.yaml; do
+    render_config --values "$files" | diff of-stack.yaml - || fail "$files gives another file than the stack's values"
+  done
+}
+
+same_config_as_last_release() {
+  local old=$OLD_RELEASES/$LAST_RELEASE/config/kubernetes values
+  for values in '{}' "$(<"$old/stack-chart.yaml")" 'extraConfig: "[metrics]\nlisten = \":9100\""' \
+    '{podMonitor: {enabled: true}, extraConfig: "[gossip]\nport = 9094"}' '{podMonitor: {enabled: true}, extraConfig: null}'; do
+    chart=$old/chart render_config --values - <<<"$values" >before.yaml
+    render_config --values - <<<"$values" | diff before.yaml - || fail "another ConfigMap for $values"
+  done
+}
+
+render_config() {
+  render --show-only templates/configmap.yaml "$@" | sed -n '/^data:/,$p' | grep .
+}
+
 server_side_annotation() {
   render --show-only templates/services.yaml --set 'service.peerAnnotations.west-0.argocd\.argoproj\.io/sync-options=Prune=false' |
     sed -n 's#.*argocd.argoproj.io/sync-options: ##p' | diff - <(printf '%sServerSideApply=true\n' Prune=false, '')

@@ -18,8 +18,10 @@ community_chart_joins() {
 second_alertmanager() {
   cp solo-values.yaml team-values.yaml
   sed 's/hushwire: member/hushwire: team/; s/name: hushwire,/name: team,/' solo-sidecar.yaml >team-sidecar.yaml
+  guide_block block:kubernetes-metrics-values >team-chart.yaml
   guide block:kubernetes-second-alertmanager
   rolled_out
+  until_true has_metrics team-alertmanager-0
   until_true each sees 2
   until_true notes team
   until_true notes hushwire
@@ -27,6 +29,10 @@ second_alertmanager() {
   until_true has_three_endpoints
   helm_test_fails 'matches 3 pods'
   clear_site
+}
+
+has_metrics() {
+  k exec "$1" --container alertmanager -- wget -T 5 -qO- http://127.0.0.1:9586/metrics | grep '^hushwire_peer_up'
 }
 
 # notes RELEASE: runs the checks that the chart has printed.
@@ -56,5 +62,6 @@ plain_manifest() {
   k apply --filename - <<<"$manifest"
   until_true each sees 2
   until_true hush alertmanager-0 doctor
+  until_true each has_metrics
   clear_site
 }

@@ -130,7 +130,7 @@ allow = ["tcp/9094", "udp/9094", "icmp"]
 network = {{ toJson . }}
 {{- end }}
 strict = {{ toJson .Values.strict }}
-{{- if .Values.podMonitor.enabled }}
+{{- if and .Values.podMonitor.enabled (not (default "" .Values.extraConfig | fromToml).metrics) }}
 
 [metrics]
 listen = ":9586"
