@@ -19,12 +19,23 @@ guide_of_last_release() {
 }
 
 upgrade_from_last_release() {
+  local before
+  before=$(settings)
   set_image "$image"
   guide block:kubernetes-update-chart
   guide block:kubernetes-update-stack
   guide_block block:kubernetes-wait | sed "s/NEW_TEXT/$image/" | run
   each has_image "$image" || fail 'the site was not upgraded'
   until_true each has_only_silences west
+  diff - <(settings) <<<"$before" || fail 'the upgrade has changed a setting'
+}
+
+# Prints the objects of both releases and what the sidecars have loaded, without our version, the rules and the dashboard.
+settings() {
+  run <<<'helm -n alerting get manifest hushwire' | to_json |
+    jq 'del(.metadata.labels["app.kubernetes.io/version"], .spec.groups, .data["hushwire.json"])'
+  stack_manifest | sed 's/"image":"hushwire:[^"]*"//g'
+  each config_hash
 }
 
 second_site_of_0_4() {
