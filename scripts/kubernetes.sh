@@ -33,7 +33,7 @@ main() {
     exit 77
   fi
   findmnt --types cgroup2 >/dev/null || lacks 'The VM needs a mounted cgroup2 file system, beside those of cgroup v1'
-  programs ip:iproute2 iptables:iptables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
+  programs ip:iproute2 iptables:iptables nft:nftables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
   conda_program kubeseal kubeseal
   conda_program sops go-sops
   conda_program age-keygen age
@@ -53,7 +53,7 @@ main() {
   VM_PACKAGE=$PWD/target/packages/hushwire_$VERSION-1_$(debian_arch).deb
   export VM_TREE VM_PACKAGE
   [[ -z $builder ]] || wait "$builder"
-  tests/kubernetes/cluster.sh --cluster west:2 --cluster east:1 "${images[@]}" tests/kubernetes/run.sh own
+  tests/kubernetes/cluster.sh --cluster west:2 --cluster east:2 --slow-node 4 "${images[@]}" tests/kubernetes/run.sh own
 }
 
 # The packages are those that the booted machines use too.

@@ -5,13 +5,17 @@
 # The command has kubectl and helm with one context for each cluster, and `on-node N COMMAND`. The nodes are 192.0.2.N,
 # counted through all clusters. Names below example.org come from $KUBE_WORK/hosts. Nothing is pulled: the nodes have each
 # --image, an image of each static --program, and prom/alertmanager and prom/prometheus from the binaries of Debian
-# unstable. The former has busybox too, and $KUBE_ALERTMANAGER is its binary. helm is version 4, and the folder $KUBE_HELM_3 has
-# the oldest version that the chart supports.
+# unstable. The former has busybox too, except with the tag distroless, and $KUBE_ALERTMANAGER is its binary. helm is version 4,
+# and the folder $KUBE_HELM_3 has the oldest version that the chart supports.
+#
+# A changed ConfigMap or Secret reaches a pod within seconds. On the --slow-node, it takes the usual minute or more; that node has
+# the taint `slow`.
 #
 # The script calls itself: `main` on the host, `switch` in the namespaces of the control planes, `node` in those of a node.
 set -Eeuo pipefail
 
-readonly USAGE='usage: cluster.sh [--cluster NAME:NODES]... [--image TAR]... [--program IMAGE=FILE]... COMMAND [ARGUMENT...]
+readonly USAGE='usage: cluster.sh [--cluster NAME:NODES]... [--slow-node N] [--image TAR]... [--program IMAGE=FILE]...
+                  COMMAND [ARGUMENT...]
        cluster.sh --download'
 readonly SWITCH=192.0.2.254
 readonly CONTROLLERS=(cpu cpuacct cpuset memory devices freezer blkio pids)
@@ -30,6 +34,7 @@ main() {
   while (($#)); do
     case $1 in
       --cluster) clusters+=("${2:?$USAGE}") && shift 2 ;;
+      --slow-node) export KUBE_SLOW_NODE=${2:?$USAGE} && shift 2 ;;
       --image) images+=("$(realpath -e "${2:?$USAGE}")") && shift 2 ;;
       --program) programs+=("${2:?$USAGE}") && shift 2 ;;
       --download) fill_cache; exit ;;
@@ -93,7 +98,8 @@ start() {
 
 fill_cache() {
   local debian=$CACHE/debian root
-  [[ ! -e $CACHE/complete || ! -e $debian/usr/bin/promtool ]] || return 0
+  local alertmanager='{"User": "65534:65534", "Entrypoint": ["/bin/alertmanager"], "Env": ["PATH=/bin"], "WorkingDir": "/alertmanager"}'
+  [[ ! -e $CACHE/complete || ! -e $CACHE/images/distroless.tar ]] || return 0
   rm -f "$CACHE/complete"
   mkdir -p "$CACHE"/{bin,images}
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
@@ -109,13 +115,15 @@ fill_cache() {
 
   root=$CACHE/images/alertmanager
   install -D "$debian/usr/bin/prometheus-alertmanager" "$root/bin/alertmanager"
-  install "$debian"/usr/bin/{amtool,busybox} "$root/bin/"
-  chroot "$root" /bin/busybox --install /bin
+  install "$debian/usr/bin/amtool" "$root/bin/"
   ldd "$root/bin/alertmanager" | grep -o '/[^ ]*' | xargs cp --parents --dereference --target-directory "$root"
   (cd "$debian" && cp -r --parents usr/share/prometheus "$root")
   install -d -o 65534 -g 65534 "$root/alertmanager"
-  image "$root" prom/alertmanager:latest '{"User": "65534:65534", "Entrypoint": ["/bin/alertmanager"],
-    "Env": ["PATH=/bin"], "WorkingDir": "/alertmanager"}'
+  cp --archive --no-target-directory "$root" "$CACHE/images/distroless"
+  image "$CACHE/images/distroless" prom/alertmanager:distroless "$alertmanager"
+  install "$debian/usr/bin/busybox" "$root/bin/"
+  chroot "$root" /bin/busybox --install /bin
+  image "$root" prom/alertmanager:latest "$alertmanager"
 
   root=$CACHE/images/prometheus
   install -D --target-directory "$root/bin" "$debian"/usr/bin/{prometheus,promtool}
@@ -282,7 +290,8 @@ add_node() {
 
 # node NUMBER CLUSTER INDEX NEIGHBOURS
 node() {
-  local name=node$1 dir=$KUBE_WORK/node$1 dns=192.0.2.$((240 + $3)) other image
+  local name=node$1 dir=$KUBE_WORK/node$1 dns=192.0.2.$((240 + $3)) other image pace='syncFrequency: 2s'
+  [[ $1 != "${KUBE_SLOW_NODE-}" ]] || pace='registerWithTaints: [{key: slow, effect: NoSchedule}]'
   hostname "$name"
   node_mounts
   echo "nameserver $dns" >"$dir/resolv.conf"
@@ -333,8 +342,7 @@ resolvConf: $dir/resolv.conf
 volumePluginDir: $dir/volumes
 failCgroupV1: false
 failSwapOn: false
-# By default, a changed ConfigMap or Secret takes a minute to reach a pod.
-syncFrequency: 2s
+$pace
 protectKernelDefaults: true
 oomScoreAdj: $(</proc/self/oom_score_adj)
 maxOpenFiles: $(ulimit -Hn)

@@ -27,6 +27,7 @@ main() {
   in_background live_stack live
   in_background spare_stacks spare
   in_background later_sites west east
+  in_background more_replicas lone grown
   step 'the first of two sites gets hushwire, from one replica with a route prefix' first_site
   step 'it pages while the second does not exist' first_site_alone
   step 'the second site joins, and both keep their silences' at east second_site
@@ -84,6 +85,7 @@ main() {
   step 'meanwhile, one cluster and a VM' join cluster_and_vm
   step 'meanwhile, a live stack of three replicas' join live_stack
   step 'meanwhile, stacks without a Prometheus' join spare_stacks
+  step 'meanwhile, one replica gets more' join more_replicas
   on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
 }
@@ -130,6 +132,19 @@ cluster_and_vm() {
   on_nodes step 'the VM joins with a newer one' at single vm_joins
   on_nodes step 'the VM stays a member through a key rotation' at single vm_through_rotation
   on_nodes step 'the VM is removed, and pages by itself' at single vm_leaves
+}
+
+more_replicas() {
+  on_nodes step "one replica of the community's chart, without a volume or a shell" at lone one_replica
+  on_nodes step 'it gets our alerts without the operator' at lone alerts_without_operator
+  on_nodes step 'it gets our alerts with the operator' at lone alerts_with_operator
+  on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas
+  on_nodes step "hushwire's silences end without a shell" at lone silences_end_without_shell
+  on_nodes step 'a replica without a key is paged by both recipes' at lone replica_without_key
+  on_nodes step 'it gets its key, and joins' at lone replica_gets_key
+  on_nodes step 'back to one replica, with the silence' at lone back_to_one_replica
+  on_nodes step 'a stack goes from one replica to three, and keeps its silence' at grown stack_gets_three_replicas
+  on_nodes step 'the table of a sidecar with hostNetwork is removed from its node' at lone table_is_removed_from_node
 }
 
 created=()

@@ -33,7 +33,7 @@ for_site() {
     s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/ hushwire\(-[a-z]*\.yaml\)/ $site\1/g"
   [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
   [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
-  [[ $site != solo ]] || edits+="; s/$POD/alertmanager/"
+  ! has_community_chart || edits+="; s/$POD/alertmanager/"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
   sed "$edits"
 }

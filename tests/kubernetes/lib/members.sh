@@ -37,7 +37,12 @@ everywhere() {
 
 # api POD PATH
 api() {
-  k exec "$1" --container alertmanager -- wget -T 5 -qO- "http://127.0.0.1:9093/$2"
+  if [[ $site == lone ]]; then
+    # Its image has no wget.
+    k exec receiver -- wget -T 5 -qO- "http://$(k get "$1" --output 'jsonpath={.status.podIP}'):9093/$2"
+  else
+    k exec "$1" --container alertmanager -- wget -T 5 -qO- "http://127.0.0.1:9093/$2"
+  fi
 }
 
 # metric POD NAME

@@ -47,3 +47,23 @@ configuration() {
 has_configuration() {
   [[ $(k exec "$1" --container alertmanager -- cat /etc/alertmanager/config_out/alertmanager.env.yaml) == "${2:?}" ]]
 }
+
+# Prints the rule file that the operator generates for a Prometheus of the release monitoring.
+generated_rules() {
+  k get prometheusrules --selector release=monitoring --output json | jq '{groups: [.items[].spec.groups[]]}'
+}
+
+# Prints its scrape jobs for the PodMonitors.
+generated_jobs() {
+  k get podmonitors --selector release=monitoring --output json | jq '
+    def rules: (. // []) | map(with_entries(.key |= sub("Label"; "_label")));
+    def copy($from; $to): {source_labels: ["__meta_kubernetes_\($from)"], target_label: $to};
+    def selector: [(.matchLabels // {} | to_entries[] | "\(.key)=\(.value)"), (.matchExpressions[]? | select(.operator == "Exists").key)];
+    [.items[] | .metadata as {$name, $namespace} | (.spec.selector | selector | join(",")) as $labels | .spec.podMetricsEndpoints[] | {
+      job_name: "\($namespace)/\($name)",
+      metrics_path: (.path // "/metrics"),
+      kubernetes_sd_configs: [{role: "pod", namespaces: {names: [$namespace]}, selectors: [{role: "pod", "label": $labels}]}],
+      relabel_configs: ([{source_labels: ["__meta_kubernetes_pod_container_port_name"], regex: .port, action: "keep"},
+        copy("namespace"; "namespace"), copy("pod_container_name"; "container"), copy("pod_name"; "pod")] + (.relabelings | rules)),
+      metric_relabel_configs: (.metricRelabelings | rules)}]'
+}

@@ -11,9 +11,9 @@ install_stack() {
 # Copies the two files, and edits them as the guides say.
 copy_files() {
   guide block:kubernetes-namespace
-  if [[ $site == solo ]]; then
+  if has_community_chart; then
     guide block:kubernetes-community-copy
-    sed -i '/^extraArgs/,/cluster.label/d' solo-sidecar.yaml
+    sed -i '/^extraArgs/,/cluster.label/d' "$site-sidecar.yaml"
   else
     guide block:kubernetes-copy
     sed -i "s/west/$site/" "$site-chart.yaml"
@@ -60,7 +60,7 @@ roll_out() {
 
 rolled_out() {
   local names name
-  [[ $site == solo ]] || reconciled
+  has_community_chart || reconciled
   names=$(k get statefulsets --field-selector metadata.name!=neighbour --output name)
   for name in ${names:?}; do k rollout status "$name" --timeout "${TIMEOUT}s"; done
 }

@@ -58,6 +58,10 @@ add_host() {
   echo "192.0.2.$2 $1.example.org" | for_site >>"$KUBE_WORK/hosts"
 }
 
+has_community_chart() {
+  [[ $site == solo || $site == lone ]]
+}
+
 k() {
   kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" "$@"
 }

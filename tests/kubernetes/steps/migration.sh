@@ -143,7 +143,7 @@ count_pages() {
     \"\(length) new alerts, the latest after \(max) s\"" ticks.json)"
   ((duplicates <= 2)) || fail 'more duplicates than without hushwire'
   each has_silence || fail 'the silence is lost'
-  api "$POD-0" api/v2/alerts | jq --exit-status 'any(.labels.alertname == "silenced")'
+  api "$(pods | sed -n 1p)" api/v2/alerts | jq --exit-status 'any(.labels.alertname == "silenced")'
   if is_notified silenced; then fail 'the silenced alert was paged'; fi
 }
 

@@ -72,6 +72,8 @@ spec:
           labels: {{ merge (dict "app" "alertmanager") $spec.podMetadata.labels | toJson }}
           annotations: {{ toJson $spec.podMetadata.annotations }}
         spec:
+          nodeSelector: {{ toJson $spec.nodeSelector }}
+          tolerations: {{ toJson $spec.tolerations }}
           # The stack's default.
           securityContext: {runAsUser: 1000, runAsGroup: 2000, fsGroup: 2000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
           initContainers: {{ toJson $spec.initContainers }}

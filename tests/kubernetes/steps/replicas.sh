@@ -1,0 +1,211 @@
+# One replica without a volume gets more, on the node whose kubelet delivers changed files as late as a real one.
+#
+# The namespace lone has the community's chart with an image that has no shell, and a Prometheus for each recipe for the alerts.
+# The namespace grown has the stack.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+readonly SLOW_NODE=4
+readonly ON_SLOW_NODE="nodeSelector: {kubernetes.io/hostname: node$SLOW_NODE}, tolerations: [{key: slow, operator: Exists}]"
+
+one_replica() {
+  add_site east 3
+  write_values
+  edit values 'config: {route: {receiver: webhook, group_by: ["..."], group_wait: 10s},
+    receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook", send_resolved: false}]}]}'
+  copy_files
+  init_replicas 1
+  guide_part block:kubernetes-install 'secret|install hushwire'
+  guide block:kubernetes-community-rollout
+  fails 'not found' k exec alertmanager-0 --container alertmanager -- sh
+  add_silence alertmanager-0 'of one replica'
+}
+
+write_values() {
+  edit values $'replicaCount: 1\npersistence: {enabled: false}\nimage: {repository: prom/alertmanager, tag: distroless}'
+  edit values "${ON_SLOW_NODE/, /$'\n'}"
+}
+
+# init_replicas COUNT
+init_replicas() {
+  guide_block block:kubernetes-keys | sed "s/hushwire-west-0.* >/$(seq --format hushwire-west-%g:51820 --separator ' ' 0 $(($1 - 1))) >/" | run
+}
+
+alerts_without_operator() {
+  guide_block block:kubernetes-rule-file | run
+  guide_block block:kubernetes-scrape | for_site | values_to_json | start_prometheus prometheus-plain hushwire.yml
+  until_true has_series prometheus-plain hushwire:alertmanager_members
+  if check_alerts prometheus-plain; then fail 'the check passes without the metrics'; fi
+  edit chart "$(guide_block block:kubernetes-metrics-values)"
+  guide block:kubernetes-update-chart
+  until_true check_alerts prometheus-plain
+  has_no_series prometheus-plain 'ALERTS{alertname="HushwireSidecarsMissing"}' 'up == 0'
+}
+
+# This Prometheus also fires a new alert every 10 s, and one that is silenced.
+alerts_with_operator() {
+  local before
+  before=$(k get configmap hushwire --output 'jsonpath={.data}')
+  edit chart 'extraConfig: null'
+  edit chart "$(guide_block block:kubernetes-operator-values)"
+  guide block:kubernetes-update-chart
+  [[ $(k get configmap hushwire --output 'jsonpath={.data}') == "$before" ]] || fail 'the two recipes give different files'
+  guide_block block:kubernetes-members-monitor | for_site | k apply --filename -
+  generated_rules | jq '.groups += [{name: "ticks", interval: "10s", rules: [
+    {record: "tick", expr: "count_values(\"tick\", floor(vector(time())))"},
+    {alert: "Tick", expr: "last_over_time(tick[1h])"}, {alert: "silenced", expr: "vector(1)"}]}]' >generated.yml
+  generated_jobs | jq '{rule_files: ["generated.yml"], scrape_configs: .}' | start_prometheus prometheus-operated generated.yml
+  until_true check_alerts prometheus-operated
+  until_true is_paged_since 0
+}
+
+# start_prometheus NAME RULE_FILE: reads its configuration as JSON, and lets it send to each Alertmanager of the site.
+start_prometheus() {
+  jq --arg site "$site" '.global = {scrape_interval: "15s", evaluation_interval: "15s"} | .alerting.alertmanagers = [{
+    kubernetes_sd_configs: [{role: "pod", namespaces: {names: [$site]}}],
+    relabel_configs: [{source_labels: ["__meta_kubernetes_pod_container_port_number"], regex: "9093", action: "keep"}]}]' >prometheus.yml
+  k create configmap "$1" --from-file prometheus.yml --from-file "$2"
+  sed "s/NAME/$1/g" "$ROOT/tests/kubernetes/prometheus.yaml" | k apply --filename -
+  k rollout status "deployment/$1" --timeout "${TIMEOUT}s"
+}
+
+# check_alerts PROMETHEUS: types the page's check, which must print a line for each pod.
+check_alerts() {
+  guide_block block:kubernetes-check-alerts | sed "s/prometheus-operated/$1/" | run >members &&
+    (($(wc --lines <members) == $(pods | wc --lines)))
+}
+
+# series PROMETHEUS EXPRESSION
+series() {
+  k exec "service/$1" -- promtool query instant --format json http://127.0.0.1:9090 "$2"
+}
+
+has_series() {
+  series "$@" | jq --exit-status 'length > 0'
+}
+
+# has_no_series PROMETHEUS EXPRESSION...
+has_no_series() {
+  local expression
+  for expression in "${@:2}"; do until_true is_empty "$1" "$expression"; done
+}
+
+is_empty() {
+  series "$@" | jq --exit-status 'debug | length == 0'
+}
+
+three_replicas() {
+  began=$EPOCHSECONDS
+  prepare_three_replicas alertmanager-0
+  edit values 'replicaCount: 3'
+  guide block:kubernetes-community-rollout
+  ended=$EPOCHSECONDS
+  has_grown
+  count_pages
+  until_true check_alerts prometheus-plain
+  until_true check_alerts prometheus-operated
+}
+
+# prepare_three_replicas POD: takes the steps of "Add a replica" before `replicas` is raised.
+prepare_three_replicas() {
+  local start
+  old_pod=$(pod_ids)
+  guide_block block:kubernetes-silence-members | sed 's/PeerDown/&|MemberAlone/' | run
+  # The worst case: the kubelet has just synced the pod, and does so again in 60 to 90 s.
+  k annotate pod "$1" synced=now
+  init_replicas 3
+  guide block:kubernetes-update-chart
+  guide block:kubernetes-update-secret
+  start=$SECONDS
+  wait_for_peer "$site-2"
+  note "the pod knew its peers after $((SECONDS - start)) s"
+  guide block:kubernetes-export
+}
+
+# The silence was not imported.
+has_grown() {
+  are_deleted "$old_pod" || fail 'the first pod was not replaced'
+  until_true each sees 3
+  each has_silence || fail 'the silence is lost'
+}
+
+silences_end_without_shell() {
+  guide block:kubernetes-silence-sidecars
+  end_silences
+  each has_only_silences 'of one replica' || fail "the user's silence has ended"
+  # With none left, the block does nothing.
+  guide block:kubernetes-silence-expire
+}
+
+# The rules keep their timing: the launcher waits for a minute, and the alert for three.
+replica_without_key() {
+  local start=$EPOCHSECONDS name
+  if is_notified HushwireMemberAlone; then fail 'our rule has paged for a healthy cluster'; fi
+  edit values 'replicaCount: 4'
+  guide block:kubernetes-community-rollout
+  until_true has_series prometheus-plain 'ALERTS{alertname="HushwireMemberAlone"}'
+  sleep 150
+  for name in prometheus-plain prometheus-operated; do until_true is_notified HushwireMemberAlone "$name"; done
+  notified | jq --exit-status 'map(select(.alertname == "HushwireMemberAlone").pod) | debug | unique == ["alertmanager-3"]'
+  note "paged $(notified | jq "map(select(.alertname == \"HushwireMemberAlone\").time) | min - $start") s after the upgrade"
+}
+
+replica_gets_key() {
+  local before
+  before=$(pod_ids)
+  init_replicas 4
+  guide block:kubernetes-update-chart
+  guide block:kubernetes-update-secret
+  until_true each sees 4
+  until_true each has_silence
+  [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
+  k delete deployments --all
+}
+
+back_to_one_replica() {
+  guide block:kubernetes-export
+  edit values 'replicaCount: 1'
+  guide block:kubernetes-community-rollout
+  until_true each sees 1
+  guide block:kubernetes-import
+  each has_only_silences 'of one replica' || fail 'the silence is lost'
+  clear_site
+}
+
+# With one replica, the operator's flags turn clustering off.
+stack_gets_three_replicas() {
+  add_site east 3
+  edit values 'prometheus: {enabled: false}'
+  edit_spec "$ON_SLOW_NODE"
+  copy_files
+  init_replicas 1
+  guide block:kubernetes-new-stack
+  guide block:kubernetes-rollout
+  pick block:kubernetes-check 'wait ' | sed "s#\$# --label $(cluster_label)#" | run
+  add_silence "$POD-0" 'of one replica'
+  prepare_three_replicas "$POD-0"
+  edit_spec 'replicas: 3'
+  guide block:kubernetes-update-stack
+  guide_block block:kubernetes-wait | sed 's/NEW_TEXT/replicas: 3/' | run
+  has_grown
+  clear_site
+}
+
+# The pod has the node's name, which has no ordinal, so its key has none either.
+table_is_removed_from_node() {
+  write_values
+  edit values 'extraPodConfigs: {hostNetwork: true}'
+  mv "$site"/{0.,}private.key
+  guide_part block:kubernetes-install 'secret|install hushwire'
+  guide block:kubernetes-community-rollout
+  guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
+  guide block:kubernetes-uninstall
+  node_has_table || fail 'the sidecar has left no table'
+  guide_block block:kubernetes-remove-table | sed "s/NODE/node$SLOW_NODE/; s/IMAGE/$image/" | run
+  if node_has_table; then fail 'the table is still there'; fi
+  clear_site
+}
+
+node_has_table() {
+  on-node $SLOW_NODE nft list tables >listed || fail 'nft fails'
+  grep 'inet hushwire_hush0' listed
+}
