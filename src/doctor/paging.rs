@@ -56,8 +56,8 @@ pub(super) fn check(observed: &Observed, api: &Api, size: Size) -> Vec<Check> {
 
 /// Names what [`check`] has ruled out. Other causes of duplicates are beyond it.
 fn describe_checked(observed: &Observed) -> String {
-    let checked =
-        "it has no short group_interval, failed peers, failed notifications or replica labels";
+    // A member that is absent counts as a failed peer too, but its address is not stale.
+    let checked = "it has no short group_interval, stale peer addresses, failed notifications or replica labels";
     if observed.flags.is_none() {
         format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
     } else if observed.process.is_none() && observed.duration(START_DELAY).is_some() {
