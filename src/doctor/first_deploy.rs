@@ -16,7 +16,8 @@ const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in confi
     `hushwire wait --tunnels`, and then a quick restart, which needs lasting storage";
 
 /// Returns the failure for a member that `hushwire run --migrate=listen` has started with `flags`.
-pub(super) fn next_step(flags: &Flags, config: &Config) -> Check {
+/// `given` are the operator's own flags.
+pub(super) fn next_step(flags: &Flags, given: &Flags, config: &Config) -> Check {
     let failure = |message: &str, fix| Check::diagnosed(Cause::Migration, message.to_owned(), fix);
     if config.is_strict() {
         let fix =
@@ -24,9 +25,10 @@ pub(super) fn next_step(flags: &Flags, config: &Config) -> Check {
         return failure("it gossips outside the overlay, and strict blocks that", fix.to_owned());
     }
 
-    let is_on_loopback = flags.listen_address().is_some_and(|it| it.ip().is_loopback());
+    let is_on_loopback =
+        |flags: &Flags| flags.listen_address().is_some_and(|it| it.ip().is_loopback());
     if let Some(port) = flags.gossip_port().filter(|port| *port != config.gossip_port())
-        && !is_on_loopback
+        && !is_on_loopback(flags)
     {
         let ours = config.gossip_port();
         let fix = format!(
@@ -37,10 +39,17 @@ pub(super) fn next_step(flags: &Flags, config: &Config) -> Check {
     }
 
     let next = if flags.has_tls() || is_proxied(flags) { QUICK_STEP } else { ROLLING_STEP };
-    let fix = format!(
+    let mut fix = format!(
         "check that a new test alert to this member alone pages. Once all members have had the \
          first deploy, {next}"
     );
+    if is_on_loopback(given) && !is_proxied(flags) {
+        fix += &format!(
+            ". It has left loopback, because port {} was free. If that port is a proxy's, stop the \
+             container, start the proxy, start the container, and run `hushwire doctor` again",
+            config.gossip_port()
+        );
+    }
     failure("it has had the first deploy, so it still gossips outside the overlay", fix)
 }
 

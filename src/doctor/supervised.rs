@@ -129,7 +129,7 @@ fn check_gossip_port(supervisor: RunProcess, flags: &Flags, config: &Config) -> 
         return Some(Check::failed_here(Cause::PortInUse, &detail));
     }
     if supervisor.is_first_deploy() {
-        return Some(first_deploy::next_step(flags, config));
+        return Some(first_deploy::next_step(flags, &supervisor.given_flags(), config));
     }
 
     let listens = flags.listen_address()?;

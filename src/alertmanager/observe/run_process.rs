@@ -64,6 +64,15 @@ impl RunProcess {
         self.option("--migrate").is_some_and(|step| step == Migration::Listen.name())
     }
 
+    /// Returns the flags that the operator has given Alertmanager, before the launcher's changes.
+    pub(crate) fn given_flags(self) -> Flags {
+        let command = self.0.command();
+        let mut words = command.into_iter().skip_while(|word| word != "--");
+        // Skip `--` and Alertmanager's binary.
+        words.nth(1);
+        Flags::parse(&Vec::from_iter(words))
+    }
+
     pub(crate) fn is_root(self) -> bool {
         self.0.uid() == Some(0)
     }

@@ -434,6 +434,15 @@ fn first_deploy_keeps_the_old_flags_while_a_proxy_has_the_gossip_port() {
 }
 
 #[test]
+fn doctor_names_the_proxy_whose_port_a_first_deploy_may_have_taken() {
+    let lab = Lab::new(1);
+    let host = Host::new(&lab).without_strict();
+    let _member =
+        host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
+    host.doctor_says("because port 9094 was free. If that port is a proxy's, stop the container");
+}
+
+#[test]
 fn doctor_names_the_setting_for_a_taken_gossip_port_and_then_the_restart() {
     let lab = Lab::new(1);
     let host = Host::new(&lab);
