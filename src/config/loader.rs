@@ -32,7 +32,7 @@ const SIZE_MAX: usize = 4096;
 const NEW_KEY: &str =
     "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
 
-/// What to do about a key file.
+/// The hints for a key file that cannot be used.
 #[derive(Clone, Copy)]
 struct Hints<'a> {
     /// If it does not exist, or has no key.

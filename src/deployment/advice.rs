@@ -24,7 +24,7 @@ pub(crate) enum Machine {
     Other,
 }
 
-/// What the operator should do.
+/// A kind of fix, whose words depend on the deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Advice<'a> {
     // The tunnel.

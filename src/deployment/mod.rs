@@ -16,7 +16,7 @@ use crate::sys;
 pub(crate) const RUN_VARIABLE: &str = "HUSHWIRE_RUN";
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
-/// What starts the tunnel, and what the operator can change.
+/// The way in which hushwire is installed and started on this machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Deployment {
     /// The package's service, or `hushwire up`. Alertmanager may run in a container.

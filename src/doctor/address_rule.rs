@@ -46,7 +46,7 @@ struct Rule {
     words: Vec<String>,
 }
 
-/// What happens to a packet in a chain.
+/// The verdict of a chain on a packet.
 enum Fate<'a> {
     Accepted,
     /// A rule of this chain drops it for its address.

@@ -13,7 +13,7 @@ pub(super) struct Request {
     pub(super) has_begun: bool,
 }
 
-/// What must hold before anything is changed.
+/// The condition that must hold before anything is changed.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Precondition {
     None,

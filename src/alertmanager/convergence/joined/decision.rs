@@ -15,7 +15,7 @@ use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
 use crate::health::status::PeerStatus;
 
-/// What the caller will do with the result, which decides what the check tolerates.
+/// The reason for the check. Each reason tolerates other obstacles.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Tolerates nothing.
@@ -27,13 +27,13 @@ pub(super) enum Purpose {
     BeforeRollback,
 }
 
-/// What this machine knows before it queries a member.
+/// The facts that are known before any member is queried.
 pub(super) struct LocalFacts {
     pub(super) member: Member,
     pub(super) has_tls: bool,
     /// True if the member listens outside the overlay, where `strict` blocks it.
     pub(super) is_blocked: bool,
-    /// What each machine says about its tunnels, or why the daemon could not ask.
+    /// Each machine's report on its tunnels, or the error of that query.
     pub(super) reports: Result<Cluster, String>,
 }
 
@@ -60,9 +60,9 @@ struct Unheard {
 /// How the reachable members have answered.
 #[derive(Default)]
 pub(super) struct MemberFacts {
-    /// Those that have answered, beginning with this machine's member if it has.
+    /// The members that have answered. The local member comes first, if it is among them.
     pub(super) responders: Vec<Responder>,
-    /// Those whose gossip port has refused the connection.
+    /// The members whose gossip port has refused the connection.
     pub(super) closed: Vec<Member>,
     /// For each of the others, what went wrong.
     pub(super) unusable: Vec<String>,

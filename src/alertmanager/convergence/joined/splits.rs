@@ -10,7 +10,7 @@ use crate::alertmanager::memberlist::{Alive, Error, Member};
 /// The shortest timeout of one state exchange.
 pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the members that answer on the overlay say about each other.
+/// The result of comparing the member lists on the overlay.
 #[derive(Default)]
 pub(crate) struct Splits {
     /// Why the members do not form one cluster; empty if they do.
