@@ -377,8 +377,11 @@ fn difference_between_the_machines_is_named() {
     all_healthy(&tunnels);
 
     let copy = Tunnel::start(lab.machine(4), &old[1], &shared_file(GOSSIP_ONLY, &old));
-    let text = diagnosed(&tunnels[0], "a copied key", &["machine2: Copied key"]);
-    assert!(text.contains("192.0.2.4:51820"), "{text}");
+    // machine2 may report its guess before machine1 has seen the copy's address.
+    wait_for("the address of the copy", seconds(60), || {
+        let text = diagnosed(&tunnels[0], "a copied key", &["machine2: Copied key"]);
+        text.contains("192.0.2.4:51820").then_some(())
+    });
     diagnosed(&tunnels[1], "a copied key here", &["this machine: Copied key"]);
     drop(copy);
     all_healthy(&tunnels);
