@@ -386,7 +386,8 @@ fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
         host.doctor_says(expected);
 
         if user == "4711" {
-            // A directory that is not there is no fault.
+            // A directory that is not there is no fault. Alertmanager creates it while it starts.
+            host.doctor_says("✓ version");
             machine.run("mv", &["/run/home/data", "/run/home/gone"]);
             assert!(!host.hushwire("doctor", &[]).1.contains("storage"));
             machine.run("mv", &["/run/home/gone", "/run/home/data"]);
