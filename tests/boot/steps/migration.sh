@@ -91,9 +91,7 @@ quick_restart_mishaps() {
   done
 
   use_machine 1
-  type_failing "$(guide_block block:quick-restart-services)"
-  has_not_said ready
-  until_true 60 are_paged "$(newest_alert)" || fail 'the old members do not page'
+  may_repeat_pages restart_fails_on_machine1
   write_flags default_flags
   restart_without_machine2
   until_true 150 are_paged "$(newest_alert)" || fail 'the moved members do not page'
@@ -239,6 +237,14 @@ restore_tls_project() {
 names_firewall() {
   type_failing "$(guide_block block:quick-restart-tunnels)"
   said "a firewall on machine$1"
+}
+
+# The old members page once meanwhile. machine1 misses these pages, and can repeat them after its repair, as the guide says.
+restart_fails_on_machine1() {
+  type_failing "$(guide_block block:quick-restart-services)"
+  has_not_said ready
+  until_true 60 are_paged "$(newest_alert)" || fail 'the old members do not page'
+  [[ -z $(pages | uniq --repeated) ]] || fail "the old members have paged twice: $(pages | uniq --repeated | xargs)"
 }
 
 # The split ends when machine1 and machine3 have joined. No page may repeat while machine2's terminal still waits for its API.
