@@ -18,7 +18,7 @@ cache=$PWD/target/boot/$release
 packages=systemd,systemd-sysv,dbus,iproute2,iputils-ping,procps,nftables,curl,prometheus-alertmanager
 packages+=,docker.io,docker-compose,rootlesskit,slirp4netns,uidmap,ufw,firewalld,rpm
 # Debian 12 has Docker's client in docker.io, and a podman without Quadlet.
-[[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit
+[[ $release == bookworm ]] || packages+=,docker-cli,podman,catatonit,conntrack
 
 mkdir -p target/boot "${cache%/*}"
 {
