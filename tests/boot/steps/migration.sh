@@ -80,7 +80,7 @@ firewalled_tunnels() {
 
 # A typo makes the new members of machine1 and machine2 exit at once. The reader fixes each when its restart has failed.
 quick_restart_mishaps() {
-  local number
+  local number paged
   with_tls_services
   start_tunnels
   type_on_each block:quick-restart-tunnels
@@ -92,6 +92,7 @@ quick_restart_mishaps() {
 
   use_machine 1
   may_repeat_pages restart_fails_on_machine1
+  paged=$(pages)
   write_flags default_flags
   restart_without_machine2
   until_true 150 are_paged "$(newest_alert)" || fail 'the moved members do not page'
@@ -99,6 +100,7 @@ quick_restart_mishaps() {
   type_on 2 block:quick-restart-services
   finish_quick_restart
   stays_encrypted
+  only_machine1_has_repeated "$paged"
   underlay_was_encrypted 9094
 }
 
@@ -245,6 +247,13 @@ restart_fails_on_machine1() {
   has_not_said ready
   until_true 60 are_paged "$(newest_alert)" || fail 'the old members do not page'
   [[ -z $(pages | uniq --repeated) ]] || fail "the old members have paged twice: $(pages | uniq --repeated | xargs)"
+}
+
+# only_machine1_has_repeated ALERTS: the other members have paged each of these at most once.
+only_machine1_has_repeated() {
+  local twice
+  twice=$(awk -v host="${HOSTS[1]}" '$2 != host' "$work/alerts" | alert_names | sort | uniq --repeated | comm -12 - <(echo "$1") | xargs)
+  [[ -z $twice ]] || fail "the other members have paged twice: $twice"
 }
 
 # The split ends when machine1 and machine3 have joined. No page may repeat while machine2's terminal still waits for its API.
