@@ -443,9 +443,9 @@ impl<'a> LocalAlertmanager<'a> {
         let failure = Check::failed_here(Cause::OpenPort, &detail);
 
         if port != self.own.port() {
-            // A process on another port belongs to another cluster.
+            // A process on another port belongs to another cluster, and needs no launcher.
             let address = SocketAddr::new(self.own.ip(), port);
-            failure.with_fix(format!("let it listen on {address} alone"))
+            failure.with_fix(format!("let it listen on {address} alone")).keep_fix()
         } else if let Some(fix) = recipe.unpublish() {
             failure.with_fix(fix)
         } else if self.is_listening() {

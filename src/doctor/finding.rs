@@ -98,6 +98,7 @@ impl Check {
     }
 
     /// Replaces the general fix with one for this machine, or adds advice to a check that passed.
+    /// A deployment's own words for the cause still win, unless [`Self::keep_fix`] follows.
     pub(super) fn with_fix(self, fix: impl Into<String>) -> Self {
         Self { fix: Some(fix.into()), ..self }
     }

@@ -287,6 +287,11 @@ fn open_port_of_another_cluster_is_named() {
     let _open = lab.machine(1).listen("192.0.2.1:9095").expect("cannot listen");
     let text = diagnosed(&tunnel, "a second cluster beside it", &["Alertmanager: Open port"]);
     assert!(text.contains("let it listen on 10.99.0.1:9095"), "{text}");
+
+    let config = tunnel.config_path().display().to_string();
+    let in_pod = ["KUBERNETES_SERVICE_HOST=127.0.0.1", HUSHWIRE, "doctor", "--config", &config];
+    let said = String::from_utf8(lab.machine(1).attempt("env", &in_pod).stdout).expect("text");
+    assert_says(&said, "let it listen on 10.99.0.1:9095");
 }
 
 #[test]
