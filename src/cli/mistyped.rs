@@ -9,11 +9,12 @@ use clap::CommandFactory;
 use super::Cli;
 
 /// Commands of other programs, each with a hint to the command of hushwire.
-const FOREIGN_COMMANDS: [(&[&str], &str); 8] = [
+const FOREIGN_COMMANDS: [(&[&str], &str); 9] = [
     (&["version"], "did you mean '--version'?"),
     (&["start"], "did you mean 'up'?"),
     (&["show", "list", "ps"], "did you mean 'status'?"),
     (&["config"], "did you mean 'check'?"),
+    (&["keygen"], "did you mean 'init' or 'genkey'?"),
     (&["stop", "down", "quit"], "SIGTERM stops a running hushwire"),
     (&["restart"], "'reload' reads the configuration again"),
     (&["remove"], "'ip link delete' removes an interface"),

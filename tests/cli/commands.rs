@@ -170,6 +170,15 @@ fn bad_usage_exits_2() {
 }
 
 #[test]
+fn keygen_points_to_the_commands_that_create_keys() {
+    let output = hushwire(&["keygen"]);
+    assert_code(&output, 2);
+    let said = text(&output.stderr);
+    assert!(said.contains("did you mean 'init' or 'genkey'?"), "{said}");
+    assert!(said.contains("hushwire --foreground keygen"), "{said}");
+}
+
+#[test]
 fn invalid_interface_name_is_reported_as_an_argument() {
     for arguments in [&[""][..], &["lo"], &["bad name"], &["status", "--interface", "a/b"]] {
         let output = hushwire(arguments);
