@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use crate::health::cluster::Cluster;
 use crate::health::outages::record::MachineRecord;
 use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
+use crate::sys::timed_stream::TimedStream;
 use crate::tunnel::{PresharedKey, PublicKey};
 
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
@@ -154,10 +154,7 @@ pub fn fetch_outages(
 /// Returns the cluster label that the hushwire of this interface has seen in the gossip of its
 /// Alertmanager.
 pub(crate) fn fetch_label(interface: &str) -> Option<String> {
-    let mut stream =
-        UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
-    stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
-    stream.write_all(b"get=1\n\n").ok()?;
+    let stream = request_settings(interface).ok()?;
     // Read byte by byte and stop after the label, so that the private key on the next line never
     // enters this process.
     let (mut reply, mut name, mut line) =
@@ -172,10 +169,7 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
 pub(crate) fn fetch_preshared_keys(
     interface: &str,
 ) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {
-    let mut stream =
-        UnixStream::connect(connect_path(Path::new(SOCKET_DIRECTORY), interface)).ok()?;
-    stream.set_read_timeout(Some(STATUS_DEADLINE)).ok()?;
-    stream.write_all(b"get=1\n\n").ok()?;
+    let stream = request_settings(interface).ok()?;
     // Read byte by byte, so that the keys are only ever in `line`, which is wiped when dropped.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut line = Zeroizing::new(String::with_capacity(1024));
@@ -193,6 +187,14 @@ pub(crate) fn fetch_preshared_keys(
         line.clear();
     }
     Some([first, second])
+}
+
+/// Sends WireGuard's `get` request, and returns the stream with the reply.
+fn request_settings(interface: &str) -> io::Result<TimedStream> {
+    let path = connect_path(Path::new(SOCKET_DIRECTORY), interface);
+    let mut stream = TimedStream::unix(&path, STATUS_DEADLINE)?;
+    stream.write_all(b"get=1\n\n")?;
+    Ok(stream)
 }
 
 /// Makes the hushwire that has this interface reload its configuration, and returns the outcome.
@@ -264,9 +266,7 @@ fn is_closed(error: &io::Error) -> bool {
 
 /// Sends a request, and returns the lines of the reply up to the empty line.
 fn exchange(path: &Path, request: &str, deadline: Duration) -> io::Result<Vec<String>> {
-    let mut stream = UnixStream::connect(path)?;
-    stream.set_read_timeout(Some(deadline))?;
-    stream.set_write_timeout(Some(deadline))?;
+    let mut stream = TimedStream::unix(path, deadline)?;
     stream.write_all(request.as_bytes())?;
     BufReader::new(stream.take(REPLY_LIMIT))
         .lines()

@@ -309,3 +309,28 @@ fn alertmanagers_lose_no_member_by_accidents() {
     }
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
 }
+
+/// Each health check leaves a connection in the queue of the control socket.
+#[test]
+fn commands_time_out_when_the_queue_of_a_frozen_daemon_is_full() {
+    use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+
+    let lab = Lab::new(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    tunnels[0].signal_both(Signal::SIGSTOP);
+    let path = format!("/proc/{}/root/run/wireguard/hush0.sock", lab.machine(1).pid());
+    let connect = || {
+        let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+        let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+        net::connect(socket, &SocketAddrUnix::new(&path)?)
+    };
+    assert_eq!((0..10_000).find_map(|_| connect().err()), Some(rustix::io::Errno::AGAIN));
+
+    let config = tunnels[0].config_path().display().to_string();
+    for command in [&["status"][..], &["doctor"], &["wait", "--timeout=2"]] {
+        let words = [&["50", HUSHWIRE], command, &["--config", &config]].concat();
+        let output = lab.machine(1).attempt("timeout", &words);
+        assert_eq!(output.status.code(), Some(1), "{command:?}: {output:?}");
+    }
+    tunnels[0].signal_both(Signal::SIGCONT);
+}
