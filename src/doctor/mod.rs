@@ -160,7 +160,7 @@ pub(crate) fn run_checks(
         let mut diagnoses = view.checks(facts, status);
         checks.extend(take_own(&mut diagnoses, &checks));
         checks.extend(recipe.check_of_service());
-        checks.extend(by_peer(diagnoses, &results, &view));
+        checks.extend(by_peer(facts, diagnoses, &results, &view));
 
         // Only a peer without a failure can be expected in the cluster.
         results.retain(|result| result.is_healthy() && !view.has_diagnosis(result.peer));
@@ -246,6 +246,7 @@ fn take_own(diagnoses: &mut Vec<Check>, checks: &[Check]) -> Vec<Check> {
 
 /// Returns the results and diagnoses of the other machines, grouped by their subject.
 fn by_peer(
+    facts: &facts::Facts,
     mut diagnoses: Vec<Check>,
     results: &[PeerResult<'_>],
     view: &ClusterView,
@@ -258,7 +259,7 @@ fn by_peer(
         checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
         checks.extend(result.checks_of_fallback().map(about_peer));
         let is_healthy = result.is_healthy() && !view.has_diagnosis(result.peer);
-        checks.extend(clocks::check(view, result.peer, is_healthy).map(about_peer));
+        checks.extend(clocks::check(facts, view, result.peer, is_healthy).map(about_peer));
     }
 
     // The remaining diagnoses are about the paths between other machines.

@@ -11,18 +11,36 @@ fn doctor_says(tunnel: &Tunnel<'_>, text: &str) -> String {
     wait_for(text, seconds(60), || Some(tunnel.said("doctor")).filter(|it| it.contains(text))).0
 }
 
+/// Starts a tunnel for each identity, with its clock offset by a number of seconds.
+fn start_all<'lab>(lab: &'lab Lab, identities: &[Identity], offsets: &[i32]) -> Vec<Tunnel<'lab>> {
+    need("faketime");
+    let file = shared_file(GOSSIP_ONLY, identities);
+    let start = |(index, offset): (usize, &i32)| {
+        let library = "LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1";
+        let offset = format!("FAKETIME={offset:+}");
+        let before = ["env", library, &offset, "DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"];
+        Tunnel::start_through(lab.machine(index + 1), &identities[index], &file, &before)
+    };
+    offsets.iter().enumerate().map(start).collect()
+}
+
+#[test]
+fn clock_of_a_machine_without_alertmanager_gives_no_warning() {
+    let lab = Lab::new(3);
+    let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
+    identities[2].extra = "alertmanager = false".to_owned();
+    let tunnels = start_all(&lab, &identities, &[0, 90, 300]);
+
+    let said = doctor_says(&tunnels[0], "! the clock of machine2");
+    assert!(!said.contains("the clock of machine3"), "{said}");
+    let said = doctor_says(&tunnels[2], "machine1 ✓ up");
+    assert!(!said.contains("the clock of machine"), "{said}");
+}
+
 #[test]
 fn clock_that_differs_is_named_on_both_machines() {
-    need("faketime");
     let lab = Lab::new(3);
-    let identities = Identity::all(3, Family::V4, &[Family::V4]);
-    let file = shared_file(GOSSIP_ONLY, &identities);
-    let start = |number: usize, offset| {
-        let library = "LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1";
-        let before = ["env", library, offset, "DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"];
-        Tunnel::start_through(lab.machine(number), &identities[number - 1], &file, &before)
-    };
-    let tunnels = [start(1, "FAKETIME=+0"), start(2, "FAKETIME=+90"), start(3, "FAKETIME=-5")];
+    let tunnels = start_all(&lab, &Identity::all(3, Family::V4, &[Family::V4]), &[0, 90, -5]);
 
     let said = doctor_says(&tunnels[0], "! the clock of machine2 is 1 min");
     assert!(said.contains(" s ahead of this machine's run a time service"), "{said}");
