@@ -13,13 +13,19 @@ pub(super) struct InterfaceKeyFiles {
     pub(super) preshared: Option<Preshared<PathBuf>>,
 }
 
-/// Returns all paths that the daemon searches for a key file.
+/// Returns all paths that are searched for a key file, in order.
 pub(crate) fn key_paths(
     file: &Path,
     configuration: &Path,
     environment: &Environment,
 ) -> Vec<PathBuf> {
-    credentials(file, environment).chain([configuration.with_file_name(file)]).collect()
+    credentials(file, environment).chain([original(file, configuration, environment)]).collect()
+}
+
+/// Returns the file that systemd copies for the service, or else the one next to the configuration.
+pub(super) fn original(file: &Path, configuration: &Path, environment: &Environment) -> PathBuf {
+    let source = environment.service.as_ref().and_then(|service| service.source(file));
+    configuration.with_file_name(source.unwrap_or(file))
 }
 
 /// Returns the candidate paths of a key in the credentials directory.
@@ -27,10 +33,12 @@ pub(crate) fn key_paths(
 /// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second candidate is
 /// `N.FILE`. So one Kubernetes Secret can hold the keys of all replicas.
 pub(super) fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
-    environment.credentials_directory.iter().flat_map(move |directory| {
+    let of_service = environment.service.as_ref().and_then(|service| service.only_copy(file));
+    let own = environment.credentials_directory.iter().flat_map(move |directory| {
         let of_replica = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));
         // A name with `..` could escape the credentials directory.
         let paths = [Some(directory.join(file)), of_replica.map(|name| directory.join(name))];
         paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))
-    })
+    });
+    own.chain(of_service)
 }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::blocks::{self, Block};
 use super::error::{Errors, Report, ValueError};
-use super::keyfile::credentials;
+use super::keyfile::{credentials, original};
 use super::model::{Config, Keys};
 use super::parser::{self, Parsed};
 use super::preshared::{self, Preshared};
@@ -244,7 +244,7 @@ fn check_address(
     }
 }
 
-/// Reads a key from the service's credentials, or else from a file next to the configuration.
+/// Reads a key from the service's credentials, or else from its original file.
 fn find<K: FromStr<Err = KeyError>>(
     file: &Path,
     configuration: &Path,
@@ -258,8 +258,15 @@ fn find<K: FromStr<Err = KeyError>>(
         return read_file(&path, hints);
     }
 
-    let copied = environment.service.as_ref().and_then(|service| service.source(file));
-    let path = configuration.with_file_name(copied.unwrap_or(file));
+    let path = original(file, configuration, environment);
+    if let Some(service) = &environment.service
+        && service.has_in_store(file, configuration)
+    {
+        // The store decides the file's mode, and the service accepts any.
+        let missing = service.explain_missing(file).filter(|_| !path.exists());
+        return missing.map_or_else(|| read_file(&path, hints), Err);
+    }
+
     let metadata = fs::metadata(&path).map_err(|error| {
         let error = unreadable(&path, &error, hints);
         let tried: Vec<_> =

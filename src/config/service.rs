@@ -20,7 +20,7 @@ pub struct ServiceUser {
     /// and world-readable files.
     pub is_dynamic: bool,
     /// The key files that systemd copies for the service: their names in the configuration, and
-    /// their paths.
+    /// their paths. A relative path stands for a credential that only systemd can find or decrypt.
     pub credentials: Vec<(PathBuf, PathBuf)>,
 }
 
@@ -49,6 +49,36 @@ impl ServiceUser {
     pub(super) fn source(&self, file: &Path) -> Option<&Path> {
         let credential = self.credentials.iter().find(|(name, _)| name == file);
         credential.map(|(_, source)| source.as_path())
+    }
+
+    /// Returns the running service's copy of a key, if the unit names no plaintext file for it.
+    pub(super) fn only_copy(&self, file: &Path) -> Option<PathBuf> {
+        // Go through the root of PID 1, because the unit's sandbox hides them from `ExecReload=`.
+        let copies = PathBuf::from(format!("/proc/1/root/run/credentials/{}.service", self.name));
+        self.source(file)?.is_relative().then(|| copies.join(file))
+    }
+
+    /// Returns true if the unit takes a key from a secret store, and not from next to the
+    /// configuration.
+    pub(crate) fn has_in_store(&self, file: &Path, configuration: &Path) -> bool {
+        let usual = std::path::absolute(configuration.with_file_name(file)).unwrap_or_default();
+        self.source(file).is_some_and(|source| source != usual)
+    }
+
+    /// Returns the error for a key that is missing from a secret store, where `hushwire init` would
+    /// not create it.
+    pub(super) fn explain_missing(&self, file: &Path) -> Option<ValueError> {
+        let (unit, source, name) = (&self.name, self.source(file)?, file.display());
+        if source.is_relative() {
+            let problem = format!("only systemd can find or decrypt the credential {name}");
+            let hint = format!("run this as root, while {unit}.service is running");
+            return Some(ValueError::new(problem).hint(hint));
+        }
+
+        matches!(source.try_exists(), Ok(false)).then(|| {
+            ValueError::new(format!("{} does not exist", source.display()))
+                .hint(format!("restore it, or correct LoadCredential={name} in {unit}.service"))
+        })
     }
 
     /// Checks that the service can read a key file. `file` is its name in the configuration.

@@ -9,11 +9,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::{Environment, Failure, read_or_last_known_good, remark};
+use super::{Environment, Failure, load, read_or_last_known_good, remark};
 use crate::alertmanager::install::{debian, edit};
 use crate::alertmanager::membership::Membership;
 use crate::cli::ConfigFile;
-use crate::config::loader;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 
@@ -67,7 +66,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     let (config, _) = read_or_last_known_good(path, environment, |text| {
-        loader::parse(text, path, &environment.config, deployment)
+        load::parse_for_flags(text, path, environment, deployment)
     })?;
     let (mut flags, remarks) = cluster_flags(&config);
     for text in remarks {

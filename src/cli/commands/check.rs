@@ -10,7 +10,7 @@ use std::path::Path;
 use clap::Args;
 
 use super::daemon::Daemon;
-use super::{Environment, Failure, check_report, remark};
+use super::{Environment, Failure, check_report, load, remark};
 use crate::alertmanager::{live_cluster, strict};
 use crate::cause::{Cause, Context};
 use crate::cli::{ConfigFile, DEFAULT_CONFIG};
@@ -185,7 +185,7 @@ fn validate(
         return Err(Failure::Configuration(errors.join("\n")));
     }
 
-    let mut risks = one_sided_settings(&config, &for_all, environment);
+    let mut risks = one_sided_settings(&config, &for_all, environment, deployment);
     risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
     Ok(Valid { config, keys, risks })
 }
@@ -198,8 +198,9 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment, deploymen
     // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
     let for_all =
         config::read(&config.path).and_then(|it| parser::parse_for_all(&it, &config.path));
-    let mut warnings =
-        for_all.map(|it| one_sided_settings(config, &it, environment)).unwrap_or_default();
+    let mut warnings = for_all
+        .map(|it| one_sided_settings(config, &it, environment, deployment))
+        .unwrap_or_default();
     if !config.allows_gossip() {
         let (cause, context) = (Cause::FilterBlocksGossip, Context::default());
         warnings.push(format!("{}; {}", cause.message(context), cause.fix(context)));
@@ -208,8 +209,13 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment, deploymen
     warnings.iter().for_each(|warning| warn(warning));
 }
 
-fn one_sided_settings(config: &Config, for_all: &Config, environment: &Environment) -> Vec<String> {
-    one_sided_key(config, for_all, environment)
+fn one_sided_settings(
+    config: &Config,
+    for_all: &Config,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Vec<String> {
+    one_sided_key(config, for_all, environment, deployment)
         .into_iter()
         .chain(one_sided_filter(config, for_all))
         .collect()
@@ -244,7 +250,7 @@ fn host_warnings(
     warnings
 }
 
-/// Reads a configuration as the service does.
+/// Reads a configuration and its keys, and checks that the service can read them too.
 pub(super) fn load(
     path: &Path,
     environment: &Environment,
@@ -269,7 +275,7 @@ fn parse(
         place = place_of(path, &config);
     }
 
-    environment.service = Unit::find(place).as_ref().map(Unit::user);
+    environment.service = load::service(place, deployment);
     loader::parse(text, path, &environment, deployment)
 }
 
@@ -277,14 +283,19 @@ fn parse(
 /// machine takes the key from the other machine's block.
 ///
 /// This is not an error, because the other machine may use a different configuration file.
-fn one_sided_key(config: &Config, for_all: &Config, environment: &Environment) -> Option<String> {
+fn one_sided_key(
+    config: &Config,
+    for_all: &Config,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Option<String> {
     let own_block = config.interface.block?;
     let files = &config.key_files;
-    let common = read_preshared(files.common.as_deref(), config, environment);
+    let common = read_preshared(files.common.as_deref(), config, environment, deployment);
     let keys: Vec<_> = files
         .of_blocks
         .iter()
-        .map(|file| read_preshared(file.as_deref(), config, environment))
+        .map(|file| read_preshared(file.as_deref(), config, environment, deployment))
         .collect();
 
     // Compare the keys only if there are exactly two machines. With more, one file name may hold a
@@ -325,9 +336,10 @@ fn read_preshared(
     file: Option<&Path>,
     config: &Config,
     environment: &Environment,
+    deployment: &Deployment,
 ) -> Option<PresharedKey> {
-    let paths = config::key_paths(file?, &config.path, &environment.config);
-    paths.iter().find_map(|path| config::read_key(path).ok())
+    let path = load::find_key(file?, &config.path, environment, deployment)?;
+    config::read_key(&path).ok()
 }
 
 /// Returns a warning if this machine allows gossip, but the rules that the others apply to it do

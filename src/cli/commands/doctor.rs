@@ -6,10 +6,9 @@ use std::ops::Not;
 use clap::Args;
 use serde::Serialize;
 
-use super::{Environment, Failure, check, interface_name, outages, start_command};
+use super::{Environment, Failure, check, interface_name, load, outages, start_command};
 use crate::cli::Running;
 use crate::config;
-use crate::config::loader;
 use crate::deployment::Deployment;
 use crate::doctor::{self, Entry, Finding, Outcome, Sources, Verdict};
 use crate::text::wrap;
@@ -75,7 +74,7 @@ pub(super) fn run(
         deployment,
         start_command,
         load: &|path| check::load(path, environment, deployment),
-        parse: &|text, path| loader::parse(text, path, &environment.config, deployment),
+        parse: &|text, path| load::parse(text, path, environment, deployment),
     };
     let entries = doctor::run(&sources).map_err(Failure::failed)?;
 

@@ -13,9 +13,9 @@ use clap::Args;
 use clap::error::ErrorKind;
 use ipnet::IpNet;
 
-use super::Failure;
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
+use super::{Environment, Failure, load};
 use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
@@ -155,6 +155,12 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
+    // The service may get its key from a secret store, and would ignore a new one.
+    let name = Path::new("private.key");
+    if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
+        return repeat(&existing, arguments, out);
+    }
+
     let directory = parent_directory(config);
     let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
     create_readable_directory(directory).map_err(|error| {
@@ -165,7 +171,7 @@ pub(super) fn run(
     })?;
 
     let key = new_private_key()?;
-    let path = directory.join("private.key");
+    let path = directory.join(name);
     let file = match KeyFile::write(&path, &key.to_base64()) {
         Ok(file) => file,
         Err(NotWritten::Exists) => return repeat(&path, arguments, out),
@@ -194,6 +200,14 @@ pub(super) fn run(
         if Path::new(README).exists() { README } else { "hushwire's README" },
     );
     let mut notes = comment(&wrote);
+    if let Some(service) =
+        load::service(config, deployment).filter(|it| it.has_in_store(name, config))
+    {
+        notes += &comment(&format!(
+            "note: {0}.service loads its key from elsewhere, so move this one there; see `systemctl cat {0}`.",
+            service.name
+        ));
+    }
     if is_filter_omitted {
         let strict = if arguments.strict.is_some() { ", with strict," } else { "" };
         let note = format!(

@@ -23,6 +23,7 @@ mod init_site;
 mod interrupt;
 mod keyfile;
 pub(crate) mod keys;
+mod load;
 mod outages;
 mod package;
 pub(crate) mod reload;

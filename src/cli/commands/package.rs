@@ -9,14 +9,14 @@ use std::path::Path;
 use clap::Subcommand;
 
 use super::{
-    Environment, Failure, alertmanager_flags, check, firewall, read_or_last_known_good, remark,
+    Environment, Failure, alertmanager_flags, check, firewall, load, read_or_last_known_good,
+    remark,
 };
 use crate::alertmanager::flags;
 use crate::alertmanager::install::debian;
 use crate::alertmanager::install::uninstall;
 use crate::alertmanager::membership::Membership;
 use crate::cli::DEFAULT_CONFIG;
-use crate::config::loader;
 use crate::deployment::Deployment;
 use crate::overlay;
 use crate::process::LastKnownGood;
@@ -75,10 +75,18 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
         return Ok(());
     };
 
-    // Look for the keys in the configuration directory: they are not beside the last good copy.
+    let copy = LastKnownGood::of(&path, None);
+    if copy
+        .read()
+        .is_some_and(|text| load::parse(&text, &path, environment, &Deployment::Host).is_ok())
+    {
+        return Ok(());
+    }
+
+    // The service accepts its copy of a key whatever the original's mode, so also try the
+    // configuration directory as if it held those copies.
     let mut environment = environment.clone();
     environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
-    let copy = LastKnownGood::of(&path, None);
     // If the copy fails too, report the file's errors, which are the ones to fix.
     check::check_file(copy.path(), &environment, &Deployment::Host, &mut io::sink())
         .map_err(|_| failure)
@@ -88,7 +96,7 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
     let loaded = read_or_last_known_good(path, environment, |text| {
-        loader::parse(text, path, &environment.config, &Deployment::Host)
+        load::parse_for_flags(text, path, environment, &Deployment::Host)
     });
     let config = match loaded {
         Ok((config, _)) => config,

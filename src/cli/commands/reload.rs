@@ -12,12 +12,12 @@ use std::time::Duration;
 use clap::Args;
 
 use super::daemon::Daemon;
-use super::{Environment, Failure, check, interface_name, is_same_file, remark, unanswered};
+use super::{Environment, Failure, check, interface_name, is_same_file, load, remark, unanswered};
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
-use crate::config::{loader, parser};
+use crate::config::parser;
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
@@ -64,7 +64,9 @@ pub(super) fn run(
     let loaded = match &renewed {
         // Ignore the environment, which can point to systemd's outdated copies of the keys.
         Some(_) => check::load(path, &Environment::default(), deployment),
-        None => loader::load(path, &environment.config, deployment),
+        None => {
+            config::read(path).and_then(|text| load::parse(&text, path, environment, deployment))
+        }
     };
     if loaded.is_err()
         && has_errors_for_all(path)

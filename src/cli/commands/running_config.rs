@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::{Environment, Failure, read_or_last_known_good};
+use super::{Environment, Failure, load, read_or_last_known_good};
+use crate::config;
 use crate::config::model::Config;
-use crate::config::{self, loader};
 use crate::deployment::Deployment;
 use crate::health::status::Status;
 
@@ -46,8 +46,7 @@ impl RunningConfig {
             public_key: status.interface.public_key.clone(),
         };
         let read = || {
-            let parse =
-                |text: &str| loader::parse(text, &running.path, &environment.config, deployment);
+            let parse = |text: &str| load::parse(text, &running.path, environment, deployment);
             read_or_last_known_good(&running.path, environment, parse).map(|(config, _)| config)
         };
 

@@ -22,7 +22,7 @@ pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
         return Ok(());
     }
     let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
-    for (name, source) in Unit::load(unit).iter().flat_map(Unit::credentials) {
+    for (name, source) in Unit::load(unit).iter().flat_map(Unit::key_files) {
         // Skip a missing key file: the service itself reports it, with the fix.
         let Ok(key) = file::read(&source, file::MAX_LEN) else { continue };
         file::create_readable_directory(&copies)?;

@@ -10,6 +10,7 @@ pub(crate) mod package;
 pub(crate) mod sandbox;
 pub(crate) mod transaction;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -143,7 +144,7 @@ impl Unit {
             let key = file::read(source, file::MAX_LEN);
             key.is_ok_and(|key| file::read(&copies.join(name), file::MAX_LEN).ok() != Some(key))
         };
-        self.credentials().iter().any(is_new)
+        self.key_files().iter().any(is_new)
     }
 
     /// Execs the command that restarts the service. Returns only if the exec fails.
@@ -163,13 +164,31 @@ impl Unit {
         Command::new("sh").args(["-c", script, &self.name]).exec()
     }
 
-    /// Returns the names and the paths of the key files that systemd copies for the service.
+    /// Returns the names and the paths of the plaintext files that systemd copies for the service.
+    fn key_files(&self) -> Vec<(PathBuf, PathBuf)> {
+        self.credentials().into_iter().filter(|(_, source)| source.is_absolute()).collect()
+    }
+
+    /// Returns the name and the source of each credential. The source is the name again, unless
+    /// the unit gives the literal path of a plaintext file.
     fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
-        let pair = |value: &str| {
-            let (name, source) = value.split_once(':').unwrap_or((value, value));
-            (name.into(), source.into())
-        };
-        self.settings.values("LoadCredential").map(pair).collect()
+        // As for systemd, the last line with a name wins, and a loaded credential overrides others.
+        let mut sources = BTreeMap::new();
+        for setting in [
+            "SetCredential",
+            "SetCredentialEncrypted",
+            "ImportCredential",
+            "LoadCredential",
+            "LoadCredentialEncrypted",
+        ] {
+            for value in self.settings.values(setting) {
+                let (name, source) = value.split_once(':').unwrap_or((value, value));
+                let is_file =
+                    setting == "LoadCredential" && source.starts_with('/') && !source.contains('%');
+                sources.insert(name.into(), if is_file { source } else { name }.into());
+            }
+        }
+        sources.into_iter().collect()
     }
 
     /// Returns the service's `CapabilityBoundingSet=`, including its drop-ins; `None` if the unit
@@ -186,6 +205,21 @@ impl Unit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn last_credential_of_a_name_wins() {
+        for (line, source) in [
+            ("LoadCredential=private.key:/run/secrets/key", "/run/secrets/key"),
+            ("LoadCredential=private.key:gossip", "private.key"),
+            ("LoadCredentialEncrypted=private.key:/etc/key.cred", "private.key"),
+            ("LoadCredential=private.key:/run/secrets/%H.key", "private.key"),
+            ("SetCredential=private.key:/AAA", "/etc/hushwire/private.key"),
+        ] {
+            let text = [include_str!("../../../config/systemd/hushwire.service"), line].concat();
+            let unit = Unit { name: "hushwire".into(), settings: Settings::parse(&text) };
+            assert_eq!(unit.credentials(), [("private.key".into(), source.into())], "{line}");
+        }
+    }
 
     #[test]
     fn docker_drop_in_replaces_the_copy_of_the_private_key() {

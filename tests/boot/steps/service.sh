@@ -246,3 +246,53 @@ between_starts() {
   refuses '✗' hushwire doctor
   has_not_said 'in use'
 }
+
+key_in_secret_store() {
+  local store=/run/secrets/gossip.key
+  with_debian_member
+  succeeds sh -ec 'install -D -m 440 /etc/hushwire/private.key $0; rm /etc/hushwire/private.key' "$store"
+  commands_find_keys "LoadCredential=private.key:$store"
+  refuses "$store exists" hushwire init there.example.org --address 10.99.0.2
+  succeeds mv "$store"{,.away}
+  refuses "$store does not exist" hushwire reload
+  has_not_said 'hushwire init'
+  succeeds hushwire init there.example.org --address 10.99.0.2
+  said 'hushwire.service loads its key from elsewhere'
+  succeeds rm /etc/hushwire/private.key
+  succeeds mv "$store"{.away,}
+
+  "$hushwire" genpsk | install -m 600 /dev/stdin "$work/peer/cluster.psk"
+  on install -m 400 /dev/null /run/secrets/psk
+  on tee /run/secrets/psk <"$work/peer/cluster.psk" >/dev/null
+  printf '[interface]\npreshared_key_file = "cluster.psk"\n' |
+    tee --append "$work/peer/hushwire.toml" >>"$tree/etc/hushwire/hushwire.toml"
+  "$hushwire" reload --config "$work/peer/hushwire.toml"
+  local psk=LoadCredential=cluster.psk:/run/secrets/psk
+  commands_find_keys "LoadCredential=private.key:$store" "$psk"
+
+  succeeds install -D -m 400 "$store" /run/credstore/private.key
+  commands_find_keys LoadCredential=private.key "$psk"
+  succeeds systemd-creds encrypt --with-key=host --name=private.key "$store" /etc/key.cred
+  commands_find_keys LoadCredential= LoadCredentialEncrypted=private.key:/etc/key.cred "$psk"
+  succeeds systemctl stop hushwire
+  refuses 'only systemd can find or decrypt the credential private.key' hushwire check
+  has_not_said 'hushwire init'
+}
+
+# commands_find_keys LINE...: restarts hushwire with these lines in a drop-in, and then Alertmanager.
+commands_find_keys() {
+  local before
+  printf '%s\n' '[Service]' "$@" | install -D -m 644 /dev/stdin "$tree$UNITS/hushwire.service.d/keys.conf"
+  succeeds systemctl daemon-reload
+  restart hushwire
+  before=$(main_pid)
+  succeeds hushwire check
+  succeeds hushwire alertmanager-flags
+  succeeds hushwire reload
+  succeeds systemctl reload hushwire
+  [[ $(main_pid) == "$before" ]] || fail 'a reload with the same keys has restarted hushwire'
+  restart "$DEBIAN"
+  is_member
+  succeeds hushwire wait --joined
+  until_true 60 offers_line 'has no errors, and is loaded' || fail "doctor says: $(<"$work/said")"
+}

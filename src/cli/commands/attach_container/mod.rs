@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::daemon::Daemon;
 use super::interrupt::Guard;
-use super::{Environment, Failure, print_outcome, remark};
+use super::{Environment, Failure, load, print_outcome, remark};
 use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::flags::Migration;
@@ -28,7 +28,7 @@ use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
 use crate::config::model::Config;
 use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
-use crate::config::{Netns, loader, parser};
+use crate::config::{Netns, parser};
 use crate::container::engine::{self, Docker};
 use crate::container::overlay_netns::OverlayNetns;
 use crate::deployment::Deployment;
@@ -222,7 +222,7 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     // container.
     let path = std::path::absolute(path).map_err(refusal)?;
     let (config, keys) =
-        loader::parse(&parser::read_shared(&path)?, &path, &environment.config, &Deployment::Host)?;
+        load::parse(&parser::read_shared(&path)?, &path, environment, &Deployment::Host)?;
     if unit.is_driver() || config.docker_plugin {
         return Err(refusal(format_args!(
             "this machine uses the network driver. To follow the container instead, see \"Leave the driver\" in \

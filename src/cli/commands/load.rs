@@ -1,0 +1,63 @@
+//! Loads a configuration for a command, with its keys from where the systemd service gets them.
+//!
+//! `LoadCredential=` can name any path, so a key need not be next to the configuration.
+
+use std::path::{Path, PathBuf};
+
+use super::Environment;
+use crate::config::model::{Config, Keys};
+use crate::config::{self, Errors, ServiceUser, loader};
+use crate::deployment::Deployment;
+use crate::process::unit::Unit;
+
+/// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the
+/// service can read the files: hushwire may have been started by hand.
+pub(super) fn parse(
+    text: &str,
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(Config, Keys), Errors> {
+    loader::parse(text, path, &key_sources(path, environment, deployment), deployment)
+}
+
+/// Like [`parse`], but also tries keys next to the configuration. Alertmanager may need its flags
+/// at boot, before a secret store is mounted.
+pub(super) fn parse_for_flags(
+    text: &str,
+    path: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Result<(Config, Keys), Errors> {
+    parse(text, path, environment, deployment).or_else(|errors| {
+        loader::parse(text, path, &environment.config, deployment).map_err(|_| errors)
+    })
+}
+
+/// Returns the path of a key that a configuration names; `None` if there is no such file.
+pub(super) fn find_key(
+    file: &Path,
+    configuration: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Option<PathBuf> {
+    let sources = key_sources(configuration, environment, deployment);
+    config::key_paths(file, configuration, &sources).into_iter().find(|path| path.exists())
+}
+
+/// Returns the service that runs with a configuration file. `run` and sidecars use none, even if
+/// the package is installed.
+pub(super) fn service(configuration: &Path, deployment: &Deployment) -> Option<ServiceUser> {
+    deployment.is_host().then(|| Unit::find(configuration))?.as_ref().map(Unit::user)
+}
+
+fn key_sources(
+    configuration: &Path,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> config::Environment {
+    // The loader checks the service's access only for an unprivileged user.
+    let unchecked = |service| ServiceUser { is_dynamic: false, ..service };
+    let service = service(configuration, deployment).map(unchecked);
+    config::Environment { service, ..environment.config.clone() }
+}
