@@ -203,7 +203,7 @@ fn nft_rule(line: &str, table: &str) -> Rule {
     let elements = |name: &str| {
         let (_, set) = table.split_once(&format!("\tset {name} {{"))?;
         let (_, elements) = set.split("\n\t}").next()?.split_once("elements = {")?;
-        Some(elements.split('}').next()?.replace(char::is_whitespace, ""))
+        Some(elements.split('}').next()?.replace(|c: char| c.is_whitespace() || c == '"', ""))
     };
     let mut words = split(&text.replace("{ ", "").replace(" }", "").replace(", ", ","));
     for word in &mut words {
@@ -338,6 +338,17 @@ mod tests {
         }
         assert_eq!(blamed(parse_nft(&listing("jump wan").replace("host", "hushwire_hush0"))), None);
         assert_eq!(blamed(parse_nft(&listing("jump wan").replace("inet", "bridge"))), None);
+    }
+
+    #[test]
+    fn rule_that_exempts_the_interface_by_a_named_set_is_not_blamed() {
+        let rule = "iifname != @inside ip saddr @bogons drop";
+        for (name, is_blamed) in [("hush0", false), ("wg1", true)] {
+            let set =
+                format!("\tset inside {{\n\t\telements = {{ \"{name}\", \"wg0\" }}\n\t}}\n\tset");
+            let listing = listing(rule).replace("\tset", &set);
+            assert_eq!(blamed(parse_nft(&listing)).as_deref(), is_blamed.then_some(rule));
+        }
     }
 
     #[test]
