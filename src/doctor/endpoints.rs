@@ -109,7 +109,7 @@ pub(super) fn check_local_firewall(peer: &PeerStatus, endpoint: SocketAddr) -> O
     let error = socket_for(endpoint).ok()?.send_to(&[0], endpoint).err()?;
     (error.kind() == ErrorKind::PermissionDenied).then(|| {
         failure(Cause::UnderlayFirewall, peer, &endpoint.to_string())
-            .with_fix(host_firewall::underlay_fix(endpoint.port()))
+            .with_fix(host_firewall::underlay_fix(endpoint))
     })
 }
 

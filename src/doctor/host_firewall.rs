@@ -1,10 +1,11 @@
-//! The rule that a host firewall lacks, in the syntax of the tool that manages it.
+//! The advice for a host firewall that drops gossip. Following it once must be enough, for TCP and
+//! UDP alike, and must open no more than gossip needs.
 
-use std::fs;
-use std::process::{Command, Stdio};
+use std::net::SocketAddr;
 
 use super::address_rule::{Direction, Packet, Ruleset};
 use super::facts::Facts;
+use super::firewall_tools::{self, Firewall, Tool};
 use crate::container::overlay_netns::OverlayNetns;
 use crate::health::status::Status;
 
@@ -16,27 +17,84 @@ pub(super) fn overlay_fix(
     machine: Option<&str>,
     direction: Direction,
 ) -> String {
-    // Assume that a peer's interface has the same name as ours, because all machines usually share
-    // one file.
-    let interface = &status.interface.name;
-    let has_filter =
-        status.interface.filter.is_some() || status.peers.iter().all(|peer| peer.allow.is_some());
-    let port = facts.config.as_ref().map(|it| it.gossip_port()).filter(|_| !has_filter);
-    let what = port.map_or(interface.clone(), |port| format!("port {port} on {interface}"));
+    let opening = Opening::new(facts, status, direction);
+    if let Some(machine) = machine {
+        return format!(
+            "allow {} on {machine}: `{}`, or first in the chain of nftables `{}`. `hushwire doctor` \
+             there prints the exact fix for its firewall",
+            opening.subject(),
+            opening.rule(&Tool::Ufw { has_deny_rules: false }),
+            opening.rule(&Tool::Nftables),
+        );
+    }
 
-    let Some(machine) = machine else {
-        if let Some(fix) = address_rule_fix(facts, status, direction) {
-            return fix;
-        }
-        let Rule { place, text } = Manager::find().rule(direction, interface, port);
-        return format!("allow {what} here{place}:\n{text}");
+    let mut firewalls = local_firewalls(facts, status, direction);
+    let Some(exemption) = address_rule_fix(facts, status, direction) else {
+        return opening.advice(firewalls, "here");
     };
-    let ufw = Manager::Ufw.rule(direction, interface, port).text;
-    let nftables = Manager::Nftables.rule(direction, interface, port).text;
-    format!(
-        "allow {what} on {machine}: `{ufw}`, or for nftables `{nftables}`. If one of its rules \
-         drops the overlay's addresses, `hushwire doctor` there quotes it"
-    )
+    firewalls.retain(|firewall| firewall.denies_by_default);
+    if firewalls.is_empty() {
+        return exemption;
+    }
+    format!("{exemption}.\nIf you have not yet, also {}", opening.advice(firewalls, "here"))
+}
+
+/// Returns advice with the rule that lets the tunnel's datagrams leave for an endpoint.
+pub(super) fn underlay_fix(endpoint: SocketAddr) -> String {
+    let rules = tools(firewall_tools::find(Direction::Out, endpoint.is_ipv4())).map(|tool| {
+        format!("`{}`{}", tool.underlay_rule(endpoint.port()), tool.placement(Direction::Out))
+    });
+    format!("allow it with {}", Vec::from_iter(rules).join("; also with "))
+}
+
+/// The overlay traffic that a firewall must allow.
+struct Opening<'a> {
+    direction: Direction,
+    /// A peer's interface is assumed to have this name too: machines usually share one file.
+    interface: &'a str,
+    /// The gossip port, unless `[filter]` makes it safe to allow the whole interface.
+    port: Option<u16>,
+}
+
+impl<'a> Opening<'a> {
+    fn new(facts: &Facts, status: &'a Status, direction: Direction) -> Self {
+        let has_filter = status.interface.filter.is_some()
+            || status.peers.iter().all(|peer| peer.allow.is_some());
+        let port = facts.config.as_ref().map(|it| it.gossip_port()).filter(|_| !has_filter);
+        Self { direction, interface: &status.interface.name, port }
+    }
+
+    fn subject(&self) -> String {
+        let interface = self.interface;
+        self.port.map_or(interface.to_owned(), |port| format!("port {port} on {interface}"))
+    }
+
+    fn rule(&self, tool: &Tool) -> String {
+        tool.rule(self.direction, self.interface, self.port)
+    }
+
+    /// Returns a sentence and the lines to copy for each firewall. `place` names the machines.
+    fn advice(&self, firewalls: Vec<Firewall>, place: &str) -> String {
+        let steps = tools(firewalls).map(|tool| {
+            let placement = tool.placement(self.direction);
+            format!("allow {} {place}{placement}:\n{}", self.subject(), self.rule(&tool))
+        });
+        Vec::from_iter(steps).join("\nAlso ")
+    }
+}
+
+/// Returns the tool of each firewall, or nftables if none was found.
+fn tools(firewalls: Vec<Firewall>) -> impl Iterator<Item = Tool> {
+    let fallback = firewalls.is_empty().then_some(Tool::Nftables);
+    firewalls.into_iter().map(|firewall| firewall.tool).chain(fallback)
+}
+
+fn local_firewalls(facts: &Facts, status: &Status, direction: Direction) -> Vec<Firewall> {
+    let config = facts.config.as_ref();
+    let is_ipv4 = config.and_then(|it| it.own_address()).is_none_or(|own| own.is_ipv4());
+    // Another check reports that the namespace cannot be entered.
+    let netns = OverlayNetns::of(status, config);
+    netns.inside(|| firewall_tools::find(direction, is_ipv4)).unwrap_or_default()
 }
 
 /// Returns advice that quotes a rule of this machine, if one drops the overlay's addresses.
@@ -55,77 +113,7 @@ fn address_rule_fix(facts: &Facts, status: &Status, direction: Direction) -> Opt
     let [chain, rule] = [chain, rule].map(|text| text.replace(char::is_control, " "));
     Some(format!(
         "this rule in the chain {chain} drops the overlay's addresses:\n{rule}\n\
-         Exempt {interface} in that rule. If a program such as Tailscale restores the rule at each start, choose \
-         other overlay addresses instead"
+         Exempt {interface} in that rule, and in any like it for UDP. If a program such as \
+         Tailscale restores the rule at each start, choose other overlay addresses instead"
     ))
-}
-
-/// Returns the rule that lets the tunnel's datagrams leave this machine for a port.
-pub(super) fn underlay_fix(port: u16) -> String {
-    let rule = match Manager::find() {
-        Manager::Ufw => format!("ufw allow out {port}/udp"),
-        Manager::Firewalld | Manager::Nftables => format!("udp dport {port} accept"),
-    };
-    format!("allow it, for example with `{rule}`")
-}
-
-/// The tool that manages the firewall of this machine.
-enum Manager {
-    Ufw,
-    Firewalld,
-    Nftables,
-}
-
-/// A rule or a command to copy.
-struct Rule {
-    /// A clause that says which chain the rule belongs in, if the rule's text does not.
-    place: &'static str,
-    text: String,
-}
-
-impl Manager {
-    /// Returns the active firewall tool. Other tools may be installed as well.
-    fn find() -> Self {
-        // An error below only means that ufw or firewalld is not installed.
-        let ufw = fs::read_to_string("/etc/ufw/ufw.conf").unwrap_or_default();
-        if ufw.lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")) {
-            return Self::Ufw;
-        }
-
-        let mut firewalld = Command::new("firewall-cmd");
-        firewalld.arg("--state").stdout(Stdio::null()).stderr(Stdio::null());
-        match firewalld.status() {
-            Ok(status) if status.success() => Self::Firewalld,
-            _ => Self::Nftables,
-        }
-    }
-
-    /// Returns the rule that lets the interface's packets pass. Without a port, it opens the whole
-    /// interface, which is safe only if `[filter]` lets nothing else through.
-    fn rule(&self, direction: Direction, interface: &str, port: Option<u16>) -> Rule {
-        let is_in = direction == Direction::In;
-        match self {
-            Self::Ufw => {
-                let direction = if is_in { "in" } else { "out" };
-                let port = port.map_or(String::new(), |port| format!(" to any port {port}"));
-                Rule { place: "", text: format!("ufw allow {direction} on {interface}{port}") }
-            }
-            // The firewalld zone that our package ships allows only gossip and ping.
-            Self::Firewalld if is_in => {
-                let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
-                Rule { place: "", text: format!("{add}={interface}\nfirewall-cmd --reload") }
-            }
-            // On a host with firewalld, outbound drops come from separate rules, so give an
-            // nftables rule there too.
-            Self::Firewalld | Self::Nftables => {
-                let (place, name) = match direction {
-                    Direction::In => (", in the input chain of nftables", "iifname"),
-                    Direction::Out => (", in the output chain of nftables", "oifname"),
-                };
-                let port = port.map(|port| format!("meta l4proto {{ tcp, udp }} th dport {port} "));
-                let text = format!("{name} \"{interface}\" {}accept", port.unwrap_or_default());
-                Rule { place, text }
-            }
-        }
-    }
 }

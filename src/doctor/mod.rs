@@ -18,6 +18,7 @@ mod dns;
 mod endpoints;
 pub(crate) mod facts;
 mod finding;
+mod firewall_tools;
 mod first_deploy;
 mod gather;
 mod host;

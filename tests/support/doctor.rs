@@ -2,8 +2,9 @@
 
 use std::process::Output;
 
-use super::alertmanager::Alertmanager;
+use super::alertmanager::{Alertmanager, NEXT_STATE_EXCHANGE};
 use super::lab::Lab;
+use super::machine::Machine;
 use super::seconds;
 use super::stopwatch::Stopwatch;
 use super::tunnel::{Identity, Tunnel};
@@ -92,5 +93,31 @@ pub(crate) fn healthy<'lab>(
 pub(crate) fn all_healthy(tunnels: &[Tunnel<'_>]) {
     for tunnel in tunnels {
         diagnosed(tunnel, "healthy", &[]);
+    }
+}
+
+/// Applies the firewall commands and rules in the output of `hushwire doctor`, as an operator
+/// would. An nftables rule goes to the end of its chain in `inet host`, unless the text says first.
+#[track_caller]
+pub(crate) fn apply_firewall_fix(machine: &Machine, text: &str) {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let verb = if words.contains("first in the") { "insert" } else { "add" };
+    for line in text.lines().map(str::trim).filter(|line| !line.contains('`')) {
+        let command = match line.split([' ', '-']).next() {
+            Some("iptables" | "ip6tables" | "ufw") => line.to_owned(),
+            Some("iifname") => format!("nft '{verb} rule inet host input {line}'"),
+            Some("oifname") => format!("nft '{verb} rule inet host output {line}'"),
+            _ => continue,
+        };
+        machine.run("sh", &["-c", &command]);
+    }
+}
+
+/// Waits until each of two members gets an answer over UDP, and its silences reach the other.
+#[track_caller]
+pub(crate) fn gossip_flows(pair: &[Alertmanager<'_>]) {
+    for (member, other) in pair.iter().zip(pair.iter().rev()) {
+        member.wait_for_answered_probe();
+        other.wait_for_silence(&member.silence("after the fix"), NEXT_STATE_EXCHANGE);
     }
 }

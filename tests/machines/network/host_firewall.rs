@@ -6,10 +6,10 @@ use std::io::ErrorKind;
 use hushwire::health::status::Refused;
 use hushwire::tunnel::{GossipPort, Trouble};
 
-use crate::support::alertmanager::{Alertmanager, members};
-use crate::support::doctor::diagnosed;
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::{apply_firewall_fix, assert_says, diagnosed, gossip_flows};
 use crate::support::lab::{Family, Lab, overlay, with_port};
-use crate::support::machine::Machine;
+use crate::support::machine::{Machine, filter};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
@@ -74,6 +74,110 @@ fn gossip_passes_nftables_with_the_rules_of_the_readme() {
             machine.run("nft", &[&format!("add rule inet host input {rule}")]);
         }
     });
+}
+
+#[test]
+fn gossip_passes_iptables_with_the_rules_of_the_readme() {
+    let lab = Lab::new(2);
+    (1..=2).for_each(|number| shell(lab.machine(number), &iptables("iptables", "INPUT")));
+    cluster_forms_with(&lab, "iptables -I INPUT -i hush0 -j ACCEPT", |machine| {
+        rules("iptables").iter().for_each(|rule| shell(machine, rule));
+    });
+}
+
+/// Each test follows the output of a single `hushwire doctor`.
+mod advice {
+    use super::*;
+
+    const NFTABLES: &str = "nft 'table inet host { chain input { type filter hook input priority 0;
+        iif { lo, eth0 } accept; ct state established,related accept; drop; }; }'";
+
+    #[test]
+    fn opens_legacy_iptables() {
+        let firewall = iptables("iptables-legacy", "INPUT");
+        follow(GOSSIP_ONLY, Family::V4, &firewall, |machine, text| {
+            assert_says(text, "save your rules");
+            apply_firewall_fix(machine, text);
+        });
+    }
+
+    #[test]
+    fn opens_both_directions() {
+        let firewall = ["INPUT", "OUTPUT"].map(|chain| iptables("iptables", chain)).join("\n");
+        follow(GOSSIP_ONLY, Family::V4, &firewall, apply_firewall_fix);
+    }
+
+    #[test]
+    fn opens_only_the_gossip_port_without_a_filter() {
+        let lab = follow("", Family::V6, &iptables("ip6tables", "INPUT"), apply_firewall_fix);
+        let rules = lab.machine(1).run("ip6tables", &["-S"]);
+        assert!(rules.lines().all(|it| !it.contains("hush0") || it.contains("9094")), "{rules}");
+    }
+
+    #[test]
+    fn opens_nftables_and_iptables_on_one_host() {
+        let firewall = format!("{NFTABLES}\n{}", iptables("iptables", "INPUT"));
+        follow(GOSSIP_ONLY, Family::V4, &firewall, apply_firewall_fix);
+    }
+
+    #[test]
+    fn precedes_a_deny_rule_of_ufw() {
+        let firewall = "ufw allow 51820 && ufw deny 9094 && ufw --force enable";
+        follow(GOSSIP_ONLY, Family::V4, firewall, apply_firewall_fix);
+    }
+
+    #[test]
+    fn covers_both_protocols_and_the_default_behind_a_quoted_rule() {
+        let [tcp, udp] =
+            ["tcp", "udp"].map(|it| format!("{it} dport 9094 ip saddr != 192.0.2.0/24 drop"));
+        for default in
+            ["accept", "iifname hush0 ct state established accept; iif { lo, eth0 } accept; drop"]
+        {
+            let hook = "type filter hook input priority 0";
+            let firewall = format!(
+                "nft 'table inet host {{ chain input {{ {hook}; {tcp}; {udp}; {default}; }}; }}'"
+            );
+            follow(GOSSIP_ONLY, Family::V4, &firewall, |machine, text| {
+                assert_says(
+                    text,
+                    &format!("{tcp} Exempt hush0 in that rule, and in any like it for UDP"),
+                );
+                shell(machine, "nft delete table inet host");
+                let exempted = format!("iifname != hush0 {tcp}; iifname != hush0 {udp}; {default}");
+                filter(machine, "input", &exempted);
+                apply_firewall_fix(machine, text);
+            });
+        }
+    }
+
+    /// Gives machine1 a firewall, lets `fix` act on what `doctor` says, and then expects gossip.
+    #[track_caller]
+    fn follow(head: &str, family: Family, firewall: &str, fix: impl Fn(&Machine, &str)) -> Lab {
+        let lab = Lab::new(2);
+        let machine = lab.machine(1);
+        with_own_etc(machine);
+        shell(machine, firewall);
+        let tunnels = Tunnel::start_all_with(&lab, head, &Identity::all(2, Family::V4, &[family]));
+        let (text, _) = wait_for("the advice", seconds(120), || {
+            let text = String::from_utf8(tunnels[0].hushwire("doctor", &[]).stdout).expect("text");
+            text.contains("✗ a firewall on machine1").then_some(text)
+        });
+        println!("{text}");
+        fix(machine, &text);
+        gossip_flows(&Vec::from_iter(tunnels.iter().map(|it| {
+            Alertmanager::start_through(it.machine(), &it.launcher(&[]), CONFIGURATION, &[])
+        })));
+        drop(tunnels);
+        lab
+    }
+}
+
+/// Returns commands after which a chain accepts new connections only on lo and the tunnel's port.
+fn iptables(command: &str, chain: &str) -> String {
+    let loopback = if chain == "INPUT" { "-i lo" } else { "-o lo" };
+    let accepted = [loopback, "-p udp --dport 51820", "-m conntrack --ctstate ESTABLISHED,RELATED"];
+    let accepted = accepted.map(|it| format!("{command} -A {chain} {it} -j ACCEPT && ")).concat();
+    format!("{accepted}{command} -A {chain} -j DROP")
 }
 
 /// Each side learns of it by new connections, also of a firewall that rejects.
