@@ -583,6 +583,11 @@ causes! {
         message: "the clock of {machine} is {detail} {peer}'s",
         fix: "run a time service on both, or silenced alerts can page, and firing ones can resolve and page again",
     }
+
+    NoUdpGossip = "no_udp_gossip", Located, "Host firewall", AllowUdpGossip {
+        message: "gossip reaches {peer} over TCP, but not over UDP, so alerts can page twice",
+        fix: "allow the overlay interface on both machines, for UDP too",
+    }
 }
 
 impl Cause {

@@ -17,7 +17,7 @@ use super::missing_members::LocalMember;
 use super::peers::PeerResult;
 use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
-use super::{container, latency, launcher, paging, parallel, timers};
+use super::{container, latency, launcher, paging, parallel, timers, udp_gossip};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
@@ -511,6 +511,9 @@ impl<'a> LocalAlertmanager<'a> {
         } else if !present.is_empty() {
             let present = present.join(", ");
             checks.push(Check::passed(format!("its cluster has every healthy peer: {present}")));
+        }
+        if !self.observed.flags.as_ref().is_some_and(Flags::has_tls) {
+            checks.extend(udp_gossip::check(facts, netns, &local, healthy));
         }
         checks
     }

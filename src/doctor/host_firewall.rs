@@ -39,6 +39,19 @@ pub(super) fn overlay_fix(
     format!("{exemption}.\nIf you have not yet, also {}", opening.advice(firewalls, "here"))
 }
 
+/// Returns advice for `peers` that answer only over TCP. Either end may drop UDP, and only
+/// this machine's firewall is known.
+pub(super) fn udp_fix(facts: &Facts, status: &Status, peers: &str) -> String {
+    let firewalls = local_firewalls(facts, status, Direction::In);
+    let place = format!("on {peers} and here");
+    let advice = Opening::new(facts, status, Direction::In).advice(firewalls, &place);
+    let guide = match facts.deployment.is_host() {
+        true => "\"Firewall rules\" in /usr/share/doc/hushwire/network/README.md",
+        false => "\"Firewall rules\" in config/network/README.md",
+    };
+    format!("{advice}\nFor a machine with another firewall, see {guide}")
+}
+
 /// Returns advice with the rule that lets the tunnel's datagrams leave for an endpoint.
 pub(super) fn underlay_fix(endpoint: SocketAddr) -> String {
     let rules = tools(firewall_tools::find(Direction::Out, endpoint.is_ipv4())).map(|tool| {

@@ -39,6 +39,7 @@ mod storage;
 mod stray;
 pub(crate) mod supervised;
 mod timers;
+mod udp_gossip;
 mod volumes_from;
 
 use std::{io, thread};

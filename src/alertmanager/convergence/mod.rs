@@ -8,7 +8,7 @@
 
 pub(crate) mod connectivity;
 pub(crate) mod joined;
-mod port_probe;
+pub(crate) mod port_probe;
 mod replication;
 pub(crate) mod tunnels;
 mod warmup;

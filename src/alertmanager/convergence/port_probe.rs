@@ -1,4 +1,5 @@
-//! Probes a peer's gossip port through the tunnel, over TCP and UDP, for `wait --tunnels`.
+//! Probes a peer's gossip port through the tunnel, over TCP and UDP, for `wait --tunnels` and
+//! `doctor`.
 //!
 //! A host without a firewall responds even if nothing listens: with a reset, or an ICMP error.
 //! The probes never bind the gossip port, which would keep an Alertmanager from starting.
@@ -35,7 +36,7 @@ pub(super) enum Verdict {
 
 /// The response to one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Response {
+pub(crate) enum Response {
     /// A process has accepted the connection, or replied to the datagram.
     Open,
     Closed,
@@ -97,19 +98,39 @@ pub(super) fn is_listening(own: SocketAddr) -> bool {
     TcpStream::connect_timeout(&own, TIMEOUT).is_ok()
 }
 
-/// Sends a memberlist ping over UDP. It names no member, so any member acknowledges it.
 fn ping(own: IpAddr, to: SocketAddr, label: &str) -> io::Result<Response> {
-    let socket = UdpSocket::bind((own, 0))?;
-    socket.connect(to)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
+    Ok(UdpPing::new(own, to, label, TIMEOUT)?.send())
+}
 
-    let sent = socket.send(&ping_request(label.as_bytes(), b""));
-    Ok(match sent.and_then(|_| socket.recv(&mut [0; 1])).map_err(|error| error.kind()) {
-        Ok(_) => Response::Open,
-        Err(ErrorKind::ConnectionRefused) => Response::Closed,
-        Err(ErrorKind::WouldBlock) => Response::Silent,
-        Err(_) => Response::Rejected,
-    })
+/// A memberlist ping over UDP. It names no member, so any member acknowledges it.
+pub(crate) struct UdpPing {
+    socket: UdpSocket,
+    request: Vec<u8>,
+}
+
+impl UdpPing {
+    pub(crate) fn new(
+        own: IpAddr,
+        to: SocketAddr,
+        label: &str,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let socket = UdpSocket::bind((own, 0))?;
+        socket.connect(to)?;
+        socket.set_read_timeout(Some(timeout))?;
+        Ok(Self { socket, request: ping_request(label.as_bytes(), b"") })
+    }
+
+    /// Sends the ping, and waits for a response. A late response to an earlier ping counts too.
+    pub(crate) fn send(&self) -> Response {
+        let sent = self.socket.send(&self.request);
+        match sent.and_then(|_| self.socket.recv(&mut [0; 1])).map_err(|error| error.kind()) {
+            Ok(_) => Response::Open,
+            Err(ErrorKind::ConnectionRefused) => Response::Closed,
+            Err(ErrorKind::WouldBlock) => Response::Silent,
+            Err(_) => Response::Rejected,
+        }
+    }
 }
 
 /// Opens a TCP connection, and closes it at once.

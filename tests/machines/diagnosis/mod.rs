@@ -5,6 +5,7 @@
 //!   is cut in one direction
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
 //! - [`clocks`]: `doctor` compares the machines' clocks
+//! - [`udp_gossip`]: a firewall that passes only TCP gossip
 //! - [`stray`]: a member outside the overlay is detected
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
@@ -20,3 +21,4 @@ mod metrics;
 mod paging;
 mod queries;
 mod stray;
+mod udp_gossip;
