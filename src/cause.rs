@@ -588,6 +588,13 @@ causes! {
         message: "gossip reaches {peer} over TCP, but not over UDP, so alerts can page twice",
         fix: "allow the overlay interface on both machines, for UDP too",
     }
+
+    // Warnings about Alertmanager's own setup.
+    DefaultTimer = "default_timer", Identified, "Timers" {
+        message: "{detail} repeats Alertmanager's default, and so overrides hushwire's timer",
+        fix: "remove that flag on all members, and restart them one at a time. Otherwise an outage or an \
+            alert storm causes duplicate pages",
+    }
 }
 
 impl Cause {

@@ -59,7 +59,7 @@ impl Migration {
 }
 
 /// The arguments of an Alertmanager, without the name of its binary.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Flags {
     /// The address flags with their values.
     addresses: Vec<(&'static str, String)>,

@@ -342,12 +342,10 @@ impl<'a> LocalAlertmanager<'a> {
         let Observed { flags, process, .. } = &self.observed;
         let mut checks = vec![self.check_port(recipe)];
         checks.extend(latency::check(facts, netns, healthy, flags.as_ref()));
-        if let Some(flags) = flags
-            && process.is_some_and(|process| process.is_alertmanager())
-        {
-            let is_container = self.container_fix.is_some();
-            checks.extend(timers::check(flags, self.own, netns, self.deployment, is_container));
-        }
+        let is_container = self.container_fix.is_some();
+        let check_timers =
+            || timers::check(&self.observed, self.own, self.deployment, is_container);
+        checks.extend(netns.inside(check_timers).unwrap_or_default());
 
         match self.advertised() {
             Some(address) if !self.overlay.contains(&address.ip()) => {

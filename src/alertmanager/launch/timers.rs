@@ -13,7 +13,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of the full state exchange, which must repair lost gossip within Alertmanager's
 /// peer timeout of 15 s.
-const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long Alertmanager keeps reconnecting to a failed member. This is short because a member that
 /// restarts without a leave message still counts as failed, and is sent the full state at each

@@ -1,4 +1,4 @@
-//! Reads Alertmanager's status, metrics and alerts from its HTTP API.
+//! Reads Alertmanager's status, metrics, alerts and flags from its HTTP API.
 //!
 //! The responses are untrusted: any program can listen on the API's port, and anybody can post
 //! alerts. So [`crate::alertmanager::decoder`] parses them in a sandbox.
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::listeners;
 use crate::alertmanager::decoder::Format;
+use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::Alive;
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
@@ -33,6 +34,10 @@ pub(crate) const METRICS: Format<Reply<Metrics>> = Format {
 pub(crate) const ALERTS: Format<Reply<Vec<Alert>>> = Format {
     name: "alerts",
     decode: |input, _| Reply::decode(input, |body| serde_json::from_slice(body).ok()),
+};
+pub(crate) const COMMAND_LINE: Format<Reply<String>> = Format {
+    name: "command-line",
+    decode: |input, _| Reply::decode(input, |body| String::from_utf8(body.to_vec()).ok()),
 };
 
 /// An API that has answered, and its status at that time.
@@ -137,6 +142,14 @@ impl Api {
     pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
         let alerts = self.list("/api/v2/alerts", &ALERTS)?;
         Ok(alerts.into_iter().map(|alert| alert.labels).collect())
+    }
+
+    /// Requests its flags, for a caller that cannot see its process. Returns `None` if it does not
+    /// serve them, or has some in an `@file`.
+    pub(crate) fn flags(&self) -> Option<Flags> {
+        let line = self.list("/debug/pprof/cmdline", &COMMAND_LINE).ok()?;
+        let (_, arguments) = line.split_once('\0').filter(|_| !line.contains("\0@"))?;
+        Some(Flags::parse(&Vec::from_iter(arguments.split('\0').map(Into::into))))
     }
 
     fn list<T: Serialize + DeserializeOwned>(

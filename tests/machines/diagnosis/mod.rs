@@ -6,6 +6,7 @@
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
 //! - [`clocks`]: `doctor` compares the machines' clocks
 //! - [`udp_gossip`]: a firewall that passes only TCP gossip
+//! - [`timers`]: flags that override the launcher's timers
 //! - [`stray`]: a member outside the overlay is detected
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
@@ -21,4 +22,5 @@ mod metrics;
 mod paging;
 mod queries;
 mod stray;
+mod timers;
 mod udp_gossip;

@@ -35,7 +35,7 @@ fn start<'lab>(tunnel: &Tunnel<'lab>, configuration: &str, flags: &[&str]) -> Al
 
 /// Waits until `doctor` passes with exactly these warnings, and returns what they say.
 #[track_caller]
-fn warned(tunnel: &Tunnel<'_>, expected: &[&str]) -> String {
+pub(super) fn warned(tunnel: &Tunnel<'_>, expected: &[&str]) -> String {
     let watch = Stopwatch::start();
     loop {
         let output = tunnel.hushwire("doctor", &["--json"]);
