@@ -557,7 +557,7 @@ causes! {
         fix: "restart no other member until then; `hushwire wait --cluster` waits for it",
     }
 
-    // Only `hushwire run` changes Alertmanager's user.
+    // The fix is for `hushwire run`, which changes Alertmanager's user. Elsewhere, it is a warning.
     UnwritableStorage = "unwritable_storage", Identified, "Storage" {
         message: "it cannot write its storage, {detail}, so a restart can lose its silences",
         fix: "give --user the user and group that Alertmanager had before, or give that directory \

@@ -17,7 +17,7 @@ use super::missing_members::LocalMember;
 use super::peers::PeerResult;
 use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
-use super::{container, latency, launcher, paging, parallel, timers, udp_gossip};
+use super::{container, latency, launcher, paging, parallel, storage, timers, udp_gossip};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
@@ -26,6 +26,7 @@ use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, NextStep};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::{self, Process};
+use crate::alertmanager::observe::files::MemberFiles;
 use crate::alertmanager::observe::listeners::{self, Listener};
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::strict;
@@ -368,6 +369,12 @@ impl<'a> LocalAlertmanager<'a> {
 
         checks.extend(process.and_then(check_launcher_copy));
         checks.extend(self.check_api(netns));
+        // `hushwire run` has its own checks of the files. A sidecar cannot see them.
+        if self.deployment.is_host()
+            && let Some(files) = process.filter(Process::is_alertmanager).map(MemberFiles::of)
+        {
+            checks.extend(storage::check_attached(&files));
+        }
         checks
     }
 

@@ -1,65 +1,108 @@
-//! Checks that the Alertmanager of `hushwire run` can write its storage.
+//! Checks that Alertmanager can write its storage.
 //!
 //! Alertmanager starts and pages without that access, and notices only when it tries to save. The
 //! check writes nothing: it asks the kernel, with Alertmanager's ids and capabilities.
 
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use rustix::fs::{Access, Mode, OFlags, open};
+use rustix::fs::Access;
 use rustix::io::Errno;
 use rustix::thread::CapabilitySet;
 
 use super::finding::Check;
 use crate::alertmanager::observe::discover::Process;
-use crate::alertmanager::observe::run_process::RunProcess;
+use crate::alertmanager::observe::files::MemberFiles;
 use crate::cause::Cause;
+use crate::sys::accounts;
+use crate::text::shell;
 
+const CREATE_FILES: Access = Access::WRITE_OK.union(Access::EXEC_OK);
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
     users: in a container, delete cap_drop, or add that to cap_add. Or give that directory to root";
 
-/// Returns the check; `None` without an Alertmanager, or if its storage does not exist yet.
-pub(super) fn check(supervisor: RunProcess) -> Option<Check> {
-    let (member, path) = supervisor.storage()?;
-    let shown = path.to_string_lossy().escape_debug().to_string();
-    let capabilities = member.capabilities()?;
+/// Checks the member of `hushwire run`; `None` if its storage does not exist yet.
+pub(super) fn check_supervised(files: &MemberFiles) -> Option<Check> {
+    let (member, path) = (files.member, files.storage()?);
+    let (ids, capabilities) = (member.credentials()?, member.capabilities()?);
+    // A container may lack the capability for chroot, so make the path relative instead.
+    let (start, rest) = path.strip_prefix("/").map_or((".", &*path), |rest| ("/", rest));
+    let access = files.open(Path::new(start)).and_then(|start| {
+        ids.access(capabilities, None, start.as_fd(), &Path::new(".").join(rest), CREATE_FILES)
+    });
 
-    let error = match access(supervisor, member, capabilities, &path) {
+    let failure = Check::failed_here(Cause::UnwritableStorage, &shown(&path));
+    Some(match access {
         None => {
-            return Some(Check::skipped(format!(
-                "its storage, {shown}, not checked: run this as root"
-            )));
+            Check::skipped(format!("its storage, {}, not checked: run this as root", shown(&path)))
         }
-        Some(Ok(())) => {
-            return Some(Check::passed(format!(
-                "it can write its storage, {shown} (permissions only; free space is not checked)"
-            )));
-        }
+        Some(Ok(())) => writable(&path),
         Some(Err(Errno::NOENT)) => return None,
-        Some(Err(error)) => error,
-    };
-    let failure = Check::failed_here(Cause::UnwritableStorage, &shown);
-    let is_root_denied = member.uid() == Some(0) && error == Errno::ACCESS;
-    Some(if is_root_denied { failure.with_fix(ROOT_FIX) } else { failure })
+        Some(Err(Errno::ACCESS)) if member.uid() == Some(0) => failure.with_fix(ROOT_FIX),
+        Some(Err(_)) => failure,
+    })
 }
 
-/// Returns whether the member may create files in a directory; `None` if that cannot be checked.
-fn access(
-    supervisor: RunProcess,
-    member: Process,
-    capabilities: CapabilitySet,
-    path: &Path,
-) -> Option<Result<(), Errno>> {
-    let (start, rest) = match path.strip_prefix("/") {
-        Ok(below_root) => (Path::new("/"), below_root),
-        Err(_) => (Path::new("."), path),
-    };
-    // Root in a container may not follow the links of another user's process. But Alertmanager has
-    // inherited its root and working directory from the supervisor.
-    let directory = [member, supervisor.process()].iter().find_map(|process| {
-        open(process.locate(start), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()
-    })?;
+/// Checks a service or a container from its host; `None` if the result is uncertain.
+pub(super) fn check_attached(files: &MemberFiles) -> Option<Check> {
+    let (member, path) = (files.member, files.storage()?);
+    let (root, directory) = (files.open(Path::new("/"))?, files.open(Path::new("."))?);
 
-    let (path, needed) = (PathBuf::from(".").join(rest), Access::WRITE_OK | Access::EXEC_OK);
-    member.credentials()?.access(capabilities, directory.as_fd(), &path, needed)
+    // access(2) honours capabilities only for root, and those of another user namespace apply only
+    // to its own files. If we have to leave them out, a denial proves nothing.
+    let held = member.capabilities()?;
+    let is_root = member.uid() == Some(0) && !member.is_in_other_userns();
+    let assumed = if is_root { held } else { CapabilitySet::empty() };
+    let is_exact =
+        is_root || !held.intersects(CapabilitySet::DAC_OVERRIDE | CapabilitySet::DAC_READ_SEARCH);
+
+    let ids = member.credentials()?;
+    let fix =
+        match ids.access(assumed, Some(root.as_fd()), directory.as_fd(), &path, CREATE_FILES)? {
+            Ok(()) => return Some(writable(&path)),
+            Err(Errno::ROFS) => read_only_fix(member).to_owned(),
+            Err(Errno::ACCESS) if is_root => ROOT_FIX.to_owned(),
+            Err(Errno::ACCESS) if is_exact => owner_fix(member, &path)?,
+            Err(_) => return None,
+        };
+    Some(Check::warning(Cause::UnwritableStorage, &shown(&path)).with_fix(fix))
+}
+
+fn writable(path: &Path) -> Check {
+    let path = shown(path);
+    Check::passed(format!(
+        "it can write its storage, {path} (permissions only; free space is not checked)"
+    ))
+}
+
+fn read_only_fix(member: Process) -> &'static str {
+    match member.other_container() {
+        Some(_) => "mount a writable volume there, and deploy the container again",
+        None => {
+            "it is read-only: check its mount, or add it to the unit's ReadWritePaths= and restart the unit"
+        }
+    }
+}
+
+fn owner_fix(member: Process, path: &Path) -> Option<String> {
+    let uid = member.uid()?;
+    let chown = format!("chown {uid} {}", shell::quote(member.absolute(path)?));
+    let command = match member.other_container() {
+        // The user has another uid inside.
+        Some(_) if member.is_in_other_userns() => {
+            return Some(format!("on the host, give that volume to the uid {uid}"));
+        }
+        Some((engine, id)) => format!("{engine} exec --user 0 {id:.12} {chown}"),
+        None if accounts::DYNAMIC.contains(&uid) => {
+            return Some(
+                "with DynamicUser=, the storage must be the unit's StateDirectory=".into(),
+            );
+        }
+        None => chown,
+    };
+    Some(format!("make that directory writable for its user, for example:\n    {command}"))
+}
+
+fn shown(path: &Path) -> String {
+    path.to_string_lossy().escape_debug().to_string()
 }

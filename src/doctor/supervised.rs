@@ -65,7 +65,10 @@ pub(super) fn adapt(
         }
     }
 
-    checks.extend(storage::check(supervisor).map(|check| check.about(Subject::Alertmanager)));
+    if let Some(files) = supervisor.member_files() {
+        let of_files = storage::check_supervised(&files);
+        checks.extend(of_files.map(|check| check.about(Subject::Alertmanager)));
+    }
     if let Some(member) = supervisor.member() {
         checks.extend(readable_keys(member, path));
         if supervisor.is_root() && member.uid() != Some(0) && supervisor.lacks(CapabilitySet::KILL)

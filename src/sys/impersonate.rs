@@ -13,7 +13,7 @@ use std::process::Command;
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
-use rustix::process::{Gid, Uid, fchdir};
+use rustix::process::{Gid, Uid, chroot, fchdir};
 use rustix::thread::{self, CapabilitySet, LinkNameSpaceType};
 
 use super::sandbox::keep_across_exec;
@@ -43,21 +43,28 @@ impl Ids {
     /// Returns false if this process cannot assume the ids.
     pub(crate) fn is_denied(&self, path: &Path) -> bool {
         let needed = if path.is_dir() { Access::EXEC_OK } else { Access::READ_OK };
-        self.access(CapabilitySet::empty(), CWD, path, needed) == Some(Err(Errno::ACCESS))
+        self.access(CapabilitySet::empty(), None, CWD, path, needed) == Some(Err(Errno::ACCESS))
     }
 
     /// Returns the result of accessat(2) for a process with these ids and capabilities; `None` if
-    /// this process cannot assume them.
+    /// this process cannot assume them. Absolute paths and links resolve from `root`, which
+    /// takes `CAP_SYS_CHROOT`.
     pub(crate) fn access(
         &self,
         capabilities: CapabilitySet,
+        root: Option<BorrowedFd<'_>>,
         directory: BorrowedFd<'_>,
         path: &Path,
         needed: Access,
     ) -> Option<Result<(), Errno>> {
         let path = CString::new(path.as_os_str().as_bytes()).ok()?;
         let (ids, directory) = (self.clone(), directory.as_raw_fd());
+        let root = root.map(|root| root.try_clone_to_owned()).transpose().ok()?;
         let ask = move || {
+            if let Some(root) = &root {
+                fchdir(root)?;
+                chroot(c".")?;
+            }
             ids.assume()?;
             // Set the capabilities explicitly, because assuming uid 0 would keep all of ours.
             keep_across_exec(capabilities)?;

@@ -225,6 +225,17 @@ impl Process {
         own.is_some() && own == fs::read_link(self.path("ns/net")).ok()
     }
 
+    /// Returns true if the process is known to be in another user namespace than the caller.
+    pub(crate) fn is_in_other_userns(&self) -> bool {
+        let own = fs::read_link("/proc/self/ns/user").ok();
+        fs::read_link(self.path("ns/user")).is_ok_and(|its| Some(its) != own)
+    }
+
+    /// Makes a path absolute, as the process would.
+    pub(crate) fn absolute(&self, path: &Path) -> Option<PathBuf> {
+        Some(fs::read_link(self.path("cwd")).ok()?.join(path))
+    }
+
     /// Returns true if both processes are in the same network namespace.
     pub(crate) fn shares_netns(&self, other: Self) -> bool {
         let [own, other] = [self, &other].map(|it| fs::read_link(it.path("ns/net")).ok());
@@ -259,7 +270,7 @@ impl Process {
         })
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub(super) fn path(&self, file: &str) -> PathBuf {
         format!("/proc/{}/{file}", self.pid).into()
     }
 

@@ -3,10 +3,12 @@
 //! - [`observed`]: the combined view, from the modules below
 //! - [`discover`]: the running processes; [`run_process`]: those of `hushwire run`
 //! - [`sockets`]: the listening sockets; [`listeners`]: which process has which
+//! - [`files`]: the storage and the configuration file of a process
 //! - [`api`]: a client of the HTTP API
 
 pub(crate) mod api;
 pub(crate) mod discover;
+pub(crate) mod files;
 pub(crate) mod listeners;
 pub(crate) mod observed;
 pub(crate) mod run_process;

@@ -12,13 +12,11 @@ use std::path::{Path, PathBuf};
 use rustix::thread::CapabilitySet;
 
 use super::discover::{self, Process};
+use super::files::MemberFiles;
 use crate::alertmanager::command;
 use crate::alertmanager::flags::{Flags, LISTEN, Migration};
 use crate::config::DEFAULT_PATH;
 
-/// The defaults of `--storage.path`, in Alertmanager's own build and in Debian's.
-const DEFAULT_STORAGE: &str = "data/";
-const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
 /// Where to look for a binary that was started by its name alone.
 const SEARCH_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
@@ -53,10 +51,6 @@ impl RunProcess {
         let members = Self::all_here().filter_map(Self::member);
         let mut flags = members.filter(shows_all_flags).map(|member| member.flags());
         flags.find(|flags| flags.listens_on(gossip))
-    }
-
-    pub(crate) fn process(self) -> Process {
-        self.0
     }
 
     /// Returns true if it has `--migrate=listen`, as in the first deploy of a live cluster.
@@ -95,14 +89,10 @@ impl RunProcess {
         self.member().is_some_and(|member| member.flags().value(LISTEN).as_deref() == Some(""))
     }
 
-    /// Returns Alertmanager's own process, even behind a wrapper, and its `--storage.path`.
-    pub(crate) fn storage(self) -> Option<(Process, PathBuf)> {
+    /// Returns the files of Alertmanager's own process, even behind a wrapper.
+    pub(crate) fn member_files(self) -> Option<MemberFiles> {
         let (member, binary) = find_binary(self.0)?;
-        let path = member.flags().value("--storage.path").unwrap_or_else(|| {
-            let is_debians = command::contains(&binary, DEBIAN_STORAGE);
-            if is_debians { DEBIAN_STORAGE } else { DEFAULT_STORAGE }.to_owned()
-        });
-        Some((member, path.into()))
+        Some(MemberFiles { member, supervisor: Some(self.0), binary })
     }
 
     fn all() -> impl Iterator<Item = Self> {

@@ -471,3 +471,37 @@ with_own_member() {
   restart own
   is_member
 }
+
+service_storage() {
+  with_strict_tunnel
+  sed -i 's/^strict = .*/strict = "dynamic"/' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  storage_is '✓ it can write' /var/lib/am User=am DynamicUser=yes StateDirectory=am
+  # The link's target is writable only in the unit's own mounts.
+  succeeds sh -ec 'mkdir /srv/data; ln -s /srv/data /srv/link; install -d -o prometheus /srv/own'
+  storage_is "must be the unit's StateDirectory=" /srv/data User=am DynamicUser=yes
+  sed -i 's/^strict = .*/strict = "prometheus"/' "$tree/etc/hushwire/hushwire.toml"
+  succeeds systemctl reload hushwire
+  storage_is '✓ it can write' /srv/link BindPaths=/srv/own:/srv/data
+  storage_is '✓ it can write' /srv/own PrivateUsers=yes
+  storage_is '✓ version' /srv/data AmbientCapabilities=CAP_DAC_OVERRIDE
+  has_not_said storage
+  storage_is ReadWritePaths= /srv/own ProtectSystem=strict
+  storage_is '✓ it can write' /srv/own ProtectSystem=strict ReadWritePaths=/srv/own
+
+  storage_is '! it cannot write its storage, /srv/link' /srv/link
+  succeeds sh -ec "rm /srv/data/*; $(grep '^ *chown ' "$work/said")"
+  waits_for_offer '✓ it can write'
+  is_member
+  succeeds systemctl stop am
+  succeeds test -s /srv/data/silences
+}
+
+# storage_is TEXT PATH SETTING...: restarts an attached unit with this storage. `doctor` must pass, and say the text.
+storage_is() {
+  printf '%s\n' "ExecStart=/usr/local/bin/alertmanager ${BASICS% *} --storage.path=$2" "${@:3}" | unit am
+  succeeds systemctl stop am
+  succeeds hushwire attach am --no-restart --force
+  restart am
+  waits_for_offer "$1"
+}

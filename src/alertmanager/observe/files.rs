@@ -1,0 +1,53 @@
+//! Locates the files of a running Alertmanager, which may have its own mounts and user.
+
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, open};
+
+use super::discover::Process;
+use crate::alertmanager::command;
+
+/// Debian's build has other default paths than Alertmanager's own.
+const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
+
+/// The file system as one Alertmanager sees it.
+pub(crate) struct MemberFiles {
+    pub(crate) member: Process,
+    /// The process of `hushwire run`, if that has started the member.
+    pub(crate) supervisor: Option<Process>,
+    pub(super) binary: PathBuf,
+}
+
+impl MemberFiles {
+    pub(crate) fn of(member: Process) -> Self {
+        Self { member, supervisor: None, binary: member.path("exe") }
+    }
+
+    /// Returns its `--storage.path`, as the member sees it.
+    pub(crate) fn storage(&self) -> Option<PathBuf> {
+        self.path_of("--storage.path", "data/", DEBIAN_STORAGE)
+    }
+
+    /// Opens one of the member's paths, without access to the contents.
+    pub(crate) fn open(&self, path: &Path) -> Option<OwnedFd> {
+        // Root in a container may not follow the links of another user's process. But Alertmanager
+        // has inherited its root and working directory from the supervisor.
+        [self.member].into_iter().chain(self.supervisor).find_map(|process| {
+            open(process.locate(path), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()
+        })
+    }
+
+    /// Returns a flag's value or default; `None` if an `@file` that we cannot read may set it.
+    fn path_of(&self, flag: &str, default: &str, debian_default: &str) -> Option<PathBuf> {
+        if let Some(value) = self.member.flags().value(flag) {
+            return Some(value.into());
+        }
+        if self.member.command().iter().any(|word| word.as_bytes().starts_with(b"@")) {
+            return None;
+        }
+        let is_debians = command::contains(&self.binary, DEBIAN_STORAGE);
+        Some(if is_debians { debian_default } else { default }.into())
+    }
+}
