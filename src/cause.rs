@@ -595,6 +595,10 @@ causes! {
         fix: "remove that flag on all members, and restart them one at a time. Otherwise an outage or an \
             alert storm causes duplicate pages",
     }
+    ReplacedConfiguration = "replaced_configuration", Identified, "Container" {
+        message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
+        fix: "restart its container, one member at a time and two minutes apart; a reload is not enough",
+    }
 }
 
 impl Cause {

@@ -17,7 +17,9 @@ use super::missing_members::LocalMember;
 use super::peers::PeerResult;
 use super::recipe::Recipe;
 use super::stray::{self, LocalView, Stray};
-use super::{container, latency, launcher, paging, parallel, storage, timers, udp_gossip};
+use super::{
+    container, latency, launcher, mounted_config, paging, parallel, storage, timers, udp_gossip,
+};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
@@ -374,6 +376,7 @@ impl<'a> LocalAlertmanager<'a> {
             && let Some(files) = process.filter(Process::is_alertmanager).map(MemberFiles::of)
         {
             checks.extend(storage::check_attached(&files));
+            checks.extend(mounted_config::check(&files, &recipe.mounts));
         }
         checks
     }

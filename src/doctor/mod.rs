@@ -28,6 +28,7 @@ mod latency;
 pub(crate) mod launcher;
 mod likely;
 mod missing_members;
+mod mounted_config;
 mod other_ports;
 mod paging;
 mod peers;

@@ -19,7 +19,7 @@ use crate::cause::Cause;
 use crate::config::model::Config;
 use crate::config::netns::{Container, Selector};
 use crate::config::{self, Netns, parser};
-use crate::container::engine::{Absent, Details, Docker};
+use crate::container::engine::{Absent, Details, Docker, Mount};
 use crate::deployment::Deployment;
 use crate::health::warning::{Kind, ROOTLESS_ADVICE, Warning};
 use crate::process::parent::netns_capabilities;
@@ -43,6 +43,8 @@ pub(super) struct Recipe {
     unpublish: Option<String>,
     /// Further findings, which do not suppress any other check.
     further: Vec<Check>,
+    /// The mounts of the member's container.
+    pub(super) mounts: Vec<Mount>,
 }
 
 impl Recipe {
@@ -124,6 +126,7 @@ impl Recipe {
         {
             let member = setup.member();
             self.unpublish = member.and_then(|member| setup.unpublish(member));
+            self.mounts = member.map(|it| it.details.mounts.clone()).unwrap_or_default();
             match member {
                 Some(member) if is_missing => self.mistake = setup.broken_definition(member),
                 Some(member) => self.further = setup.risks(member),

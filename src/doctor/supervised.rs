@@ -8,7 +8,7 @@ use rustix::thread::CapabilitySet;
 
 use super::facts::Facts;
 use super::finding::{Check, Subject, Verdict};
-use super::{first_deploy, storage};
+use super::{first_deploy, mounted_config, storage};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
@@ -66,7 +66,8 @@ pub(super) fn adapt(
     }
 
     if let Some(files) = supervisor.member_files() {
-        let of_files = storage::check_supervised(&files);
+        let of_files =
+            storage::check_supervised(&files).into_iter().chain(mounted_config::check(&files, &[]));
         checks.extend(of_files.map(|check| check.about(Subject::Alertmanager)));
     }
     if let Some(member) = supervisor.member() {

@@ -1,6 +1,7 @@
 //! Locates the files of a running Alertmanager, which may have its own mounts and user.
 
-use std::os::fd::OwnedFd;
+use std::fs;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use crate::alertmanager::command;
 
 /// Debian's build has other default paths than Alertmanager's own.
 const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
+const DEBIAN_CONFIGURATION: &str = "/etc/prometheus/alertmanager.yml";
 
 /// The file system as one Alertmanager sees it.
 pub(crate) struct MemberFiles {
@@ -30,6 +32,16 @@ impl MemberFiles {
         self.path_of("--storage.path", "data/", DEBIAN_STORAGE)
     }
 
+    /// Returns its `--config.file`, as the member sees it.
+    pub(crate) fn configuration(&self) -> Option<PathBuf> {
+        self.path_of("--config.file", "alertmanager.yml", DEBIAN_CONFIGURATION)
+    }
+
+    /// Returns true if a path is a bind mount whose source has been deleted or replaced.
+    pub(crate) fn is_deleted_mount(&self, path: &Path) -> bool {
+        self.mount_source(path).is_some_and(|source| source.ends_with("//deleted"))
+    }
+
     /// Opens one of the member's paths, without access to the contents.
     pub(crate) fn open(&self, path: &Path) -> Option<OwnedFd> {
         // Root in a container may not follow the links of another user's process. But Alertmanager
@@ -37,6 +49,18 @@ impl MemberFiles {
         [self.member].into_iter().chain(self.supervisor).find_map(|process| {
             open(process.locate(path), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()
         })
+    }
+
+    /// Returns the root of the mount that has a path: the fourth field in proc_pid_mountinfo(5).
+    fn mount_source(&self, path: &Path) -> Option<String> {
+        let file = self.open(path)?;
+        let details = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
+        let id = details.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
+
+        let mounts = fs::read(self.member.path("mountinfo")).ok()?;
+        let mounts = String::from_utf8_lossy(&mounts);
+        let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
+        mount.split(' ').nth(3).map(String::from)
     }
 
     /// Returns a flag's value or default; `None` if an `@file` that we cannot read may set it.

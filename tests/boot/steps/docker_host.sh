@@ -292,6 +292,38 @@ container_slips() {
   said 'use `hushwire run` instead'
 }
 
+container_files() {
+  local backup
+  with_project_directory
+  succeeds hushwire attach docker:alertmanager
+  deploy <config/docker/compose.yml
+  is_whole_within 60
+  type_in 'echo "# An edit in place." >>alertmanager.yml'
+  waits_for_offer '✓ it can write its storage'
+  has_not_said 'was replaced'
+
+  for backup in '' .bak; do
+    type_in "sed -i$backup '\$a # Edited$backup.' alertmanager.yml"
+    waits_for_offer '! the file mounted at /etc/alertmanager/alertmanager.yml'
+    said 'restart its container'
+    succeeds docker restart alertmanager
+    succeeds cmp "$PROJECT/alertmanager.yml" "/proc/$(container_process)/root/etc/alertmanager/alertmanager.yml"
+    is_whole_within 60
+    waits_for_offer '✓ version'
+    has_not_said 'was replaced'
+  done
+
+  # Docker creates a missing directory for root. Unlike ours, the stock image has chown.
+  install /bin/busybox "$tree$PROJECT/chown"
+  sed 's#^\( *\)- alertmanager:.*#\1- ./data:/alertmanager\n\1- ./chown:/bin/chown#' config/docker/compose.yml | deploy
+  waits_for_offer '! it cannot write its storage, /alertmanager'
+  type_in "$(grep '^ *docker exec' "$work/said")"
+  waits_for_offer '✓ it can write its storage'
+  is_whole_within 60
+  succeeds docker stop alertmanager
+  succeeds test -s "$PROJECT/data/silences"
+}
+
 # The commands without `attach`: a typo, an unreadable file, and no drop-in.
 slips_by_hand() {
   echo alertmanager >"$tree$NETNS_FILE"

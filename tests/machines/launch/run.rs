@@ -12,6 +12,7 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
+use crate::support::doctor::gossip_flows;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::Process;
@@ -394,6 +395,30 @@ fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
         }
         run.terminate(seconds(20));
     }
+}
+
+#[test]
+fn doctor_warns_of_a_replaced_configuration_and_a_default_timer_until_a_restart() {
+    /// Mounts a file of the host over Alertmanager's configuration, as a new container does.
+    const MOUNT: &str = r#"for word; do
+        case $word in --config.file=*) mount --bind /run/am.yml "${word#*=}" ;; esac
+    done
+    exec "$@""#;
+    let lab = Lab::new(2);
+    let host = Host::new(&lab).behind(&["sh", "-ec", MOUNT, "sh"]);
+    host.machine
+        .run("sh", &["-c", "echo \"$0\" >/run/am.yml; chmod 644 /run/am.yml", CONFIGURATION]);
+    let (_tunnel, peer) = host.start_peer(&lab);
+    let mut member = host.start_with(&[], &["--cluster.pushpull-interval=60s"]);
+    assert!(!host.doctor_says("! --cluster.pushpull-interval=60s").contains("was replaced"));
+
+    host.machine.run("sed", &["-i", "s/nobody/team/", "/run/am.yml"]);
+    host.doctor_says("was replaced on the host, and Alertmanager still sees the old one");
+    member.process().terminate(seconds(20));
+    let pair = [host.start(), peer];
+    gossip_flows(&pair);
+    let said = host.doctor_says("✓ UDP gossip reaches machine2");
+    assert!(!said.contains(" ! "), "{said}");
 }
 
 #[test]
