@@ -399,7 +399,7 @@ impl<'a> Setup<'a> {
         }
         if is_service && !details.is_swarm_task() && !details.has_restart_policy() {
             let problem = "has no restart policy, so Docker does not start it at a boot";
-            risks.push(note(problem).with_fix(add(details, "restart: unless-stopped", "service")));
+            risks.push(note(problem).with_fix(add(details, "restart: always", "service")));
         }
 
         let needs_wait = self.selector.is_some() && member.launcher().is_some();

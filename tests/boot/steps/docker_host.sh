@@ -265,7 +265,7 @@ container_slips() {
 
   sed '/restart:\|ports:\|stop_grace\|- alertmanager:\|- ..alertmanager.yml/d; s/ --wait=30,//' config/docker/compose.yml | deploy
   until_true 60 offers_line 'add --wait=30' || fail "doctor misses --wait: $(<"$work/said")"
-  for text in 'publishes no port' 'restart: unless-stopped' 'stop_grace_period: 30s' 'in an anonymous volume' \
+  for text in 'publishes no port' 'restart: always' 'stop_grace_period: 30s' 'in an anonymous volume' \
     "! container alertmanager runs with the image's own"; do
     said "$text"
   done
