@@ -26,7 +26,7 @@ readonly PARTS='
   cargo-test          quick    -                         plain "cargo test"
   machines            quick    programs,build            tests/machines; with --quick, a selection
   slow-machines       default  programs,build            its tests that wait for minutes
-  timed               default  programs,build            the tests that need an idle machine
+  timed               quick    programs,build            the tests that need an idle machine; with --quick, a selection
   other-suites        default  programs,build            small suites that need namespaces or programs
   virtual-time        default  -                         tests/time
   format              default  -                         rustfmt, and the width of comments
@@ -66,8 +66,6 @@ readonly QUICK=(
   gossip::cluster::gossip_of_every_size_arrives_unchanged
   gossip::cluster::underlay_carries_only_encrypted_gossip
   gossip::outage::silences_arrive_after_a_cable_was_pulled_for_three_seconds
-  gossip::recovery::alertmanagers_started_before_the_tunnel_join_in_ipv4
-  gossip::recovery::restart_of_a_killed_tunnel_loses_no_member
   security::closed::launcher_binds_an_unassigned_address_only_behind_the_table
   security::closed::no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv4
   security::closed::no_plaintext_gossip_leaves_while_hushwire_is_down_in_ipv6
@@ -88,14 +86,18 @@ readonly QUICK=(
   daemon::reload::refused_reload_changes_nothing
   daemon::reload::reload_changes_every_setting
   daemon::sidecar::sidecar_waits_for_its_files_and_follows_their_changes
-  network::endpoints::no_member_is_lost_when_the_first_endpoint_dies
-  network::tcp::udp_dies_and_comes_back_and_no_member_is_lost
   diagnosis::doctor::healthy_cluster_gets_the_output_of_the_guide
   diagnosis::metrics::metrics_agree_with_status
   rollout::rolling::wait_names_what_the_cluster_lacks
 )
-# Words in the names of slow tests: a rekey happens after two minutes, and the others run several outages.
-readonly SLOW=(rekey before_the_tunnel silences_made_in_an_outage)
+readonly QUICK_TIMED=(
+  gossip::recovery::timed::alertmanagers_started_before_the_tunnel_join_in_ipv4
+  gossip::recovery::timed::restart_of_a_killed_tunnel_loses_no_member
+  network::endpoints::timed::no_member_is_lost_when_the_first_endpoint_dies
+  network::tcp::timed::udp_dies_and_comes_back_and_no_member_is_lost
+)
+# Words in the names of slow tests: a rekey happens after two minutes, and the other runs several outages.
+readonly SLOW=(rekey silences_made_in_an_outage)
 # Tests of tests/machines, and what they need that the user namespace of an ordinary user lacks.
 declare -rA ROOT_ONLY=(
   [launch::run::]='a second user id'
@@ -289,7 +291,7 @@ omitted() {
   for higher in default gate all; do
     ! includes "$higher" || continue
     parts=
-    [[ $higher != default ]] || parts=' the rest of machines,'
+    [[ $higher != default ]] || parts=' the rest of machines and timed,'
     [[ $higher != all ]] || parts=' the tests with boringtun-cli, the other short boot steps,'
     for name in "${names[@]}"; do
       [[ ${level_of[$name]} != "$higher" ]] || parts+=" $name,"
@@ -652,7 +654,7 @@ quick_machines() {
 has_quick_tests() {
   local tests name
   tests=$(cargo test --locked --offline --quiet --test machines -- --list) || return 1
-  for name in "${QUICK[@]}"; do
+  for name in "${QUICK[@]}" "${QUICK_TIMED[@]}"; do
     grep --quiet --line-regexp --fixed-strings "$name: test" <<<"$tests" ||
       { echo "tests/machines has no test $name: correct QUICK in scripts/test.sh" && return 1; }
   done
@@ -697,6 +699,10 @@ suites() {
 # The tests that claim a time. Nothing else runs beside them, and they mostly wait.
 part_timed() {
   local suites=(--test running) skipped=()
+  if ! includes default; then
+    with_tun run_tests --test machines -- --test-threads=4 --show-output --exact "${QUICK_TIMED[@]}"
+    return
+  fi
   skip_root_only
   if has_tun; then suites+=(--test machines); else not_run 'access to /dev/net/tun' 'the timed tests of machines'; fi
   run_tests "${suites[@]}" -- --test-threads=3 --show-output "${skipped[@]/#/--skip=}" timed::

@@ -283,33 +283,6 @@ fn log_that_nobody_reads_stops_nothing() {
     process.terminate(seconds(10));
 }
 
-/// In a cluster of two, memberlist declares a silent member dead 4 s after suspicion.
-#[test]
-fn alertmanagers_lose_no_member_by_accidents() {
-    type Accident<'a> = &'a dyn Fn(&mut Tunnel<'_>);
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
-    for alertmanager in &alertmanagers {
-        alertmanager.wait_until_ready(&members(2, Family::V4));
-    }
-    let machine = lab.machine(1);
-    let accidents: [(&str, Accident<'_>); 3] = [
-        ("interface deleted", &|_| drop(machine.ip("link del hush0"))),
-        ("worker killed", &|tunnel| kill_worker(tunnel.process())),
-        ("firewall flushed", &|_| drop(machine.run("nft", &["flush", "ruleset"]))),
-    ];
-    for (what, accident) in accidents {
-        accident(&mut tunnels[0]);
-        let made = alertmanagers[0].silence(what);
-        let (_, time) = alertmanagers[1].wait_for_silence(&made, seconds(10));
-        println!("{what}: the next silence has arrived after {time:.0?}");
-        // Longer than memberlist needs to declare a member dead.
-        sleep(seconds(5));
-    }
-    alertmanagers.iter().for_each(Alertmanager::assert_calm);
-}
-
 /// Each health check leaves a connection in the queue of the control socket.
 #[test]
 fn commands_time_out_when_the_queue_of_a_frozen_daemon_is_full() {
@@ -333,4 +306,36 @@ fn commands_time_out_when_the_queue_of_a_frozen_daemon_is_full() {
         assert_eq!(output.status.code(), Some(1), "{command:?}: {output:?}");
     }
     tunnels[0].signal_both(Signal::SIGCONT);
+}
+
+/// Alertmanager gives a silent member 4 s by the wall clock.
+mod timed {
+    use super::*;
+
+    /// In a cluster of two, memberlist declares a silent member dead 4 s after suspicion.
+    #[test]
+    fn alertmanagers_lose_no_member_by_accidents() {
+        type Accident<'a> = &'a dyn Fn(&mut Tunnel<'_>);
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+        for alertmanager in &alertmanagers {
+            alertmanager.wait_until_ready(&members(2, Family::V4));
+        }
+        let machine = lab.machine(1);
+        let accidents: [(&str, Accident<'_>); 3] = [
+            ("interface deleted", &|_| drop(machine.ip("link del hush0"))),
+            ("worker killed", &|tunnel| kill_worker(tunnel.process())),
+            ("firewall flushed", &|_| drop(machine.run("nft", &["flush", "ruleset"]))),
+        ];
+        for (what, accident) in accidents {
+            accident(&mut tunnels[0]);
+            let made = alertmanagers[0].silence(what);
+            let (_, time) = alertmanagers[1].wait_for_silence(&made, seconds(10));
+            println!("{what}: the next silence has arrived after {time:.0?}");
+            // Longer than memberlist needs to declare a member dead.
+            sleep(seconds(5));
+        }
+        alertmanagers.iter().for_each(Alertmanager::assert_calm);
+    }
 }

@@ -13,24 +13,6 @@ use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds};
 
-#[test]
-fn restart_of_a_killed_tunnel_loses_no_member() {
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    survives(&lab, &mut tunnels, "killed and restarted at once", |tunnels| {
-        restart(&mut tunnels[1], || {})
-    });
-}
-
-#[test]
-fn restart_at_another_address_loses_no_member() {
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    survives(&lab, &mut tunnels, "killed, moved and restarted", |tunnels| {
-        restart(&mut tunnels[1], || lab.move_to(2, "192.0.2.22"))
-    });
-}
-
 /// Kills a tunnel and starts it again. Returns how long it was away.
 fn restart(tunnel: &mut Tunnel<'_>, between: impl FnOnce()) -> Duration {
     let start = Instant::now();
@@ -39,44 +21,6 @@ fn restart(tunnel: &mut Tunnel<'_>, between: impl FnOnce()) -> Duration {
     tunnel.restart();
     tunnel.wait_until_attached();
     start.elapsed()
-}
-
-#[test]
-fn change_of_the_underlay_address_loses_no_member() {
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    survives(&lab, &mut tunnels, "moved to another address", |_| {
-        lab.move_to(2, "192.0.2.22");
-        Duration::ZERO
-    });
-    let endpoint = tunnels[0].peer("machine2").endpoint.map(|address| address.to_string());
-    assert_eq!(endpoint.as_deref(), Some("192.0.2.22:51820"));
-}
-
-#[test]
-fn cable_pulled_for_two_seconds_loses_no_member() {
-    let lab = Lab::new(2);
-    let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
-    survives(&lab, &mut tunnels, "cable pulled for 2 s", |_| {
-        lab.unplug(2);
-        std::thread::sleep(seconds(2));
-        lab.plug(2);
-        Duration::ZERO
-    });
-}
-
-#[test]
-fn delayed_repeated_and_reordered_datagrams_lose_no_member() {
-    let lab = Lab::new(2);
-    let (forwarder, identities) = over_a_forwarder(&lab);
-    let mut tunnels = Tunnel::start_all(&lab, &identities);
-    survives(&lab, &mut tunnels, "datagrams delayed, duplicated and reordered", |_| {
-        let mut rules = forwarder.rules();
-        rules.delay = millis(30);
-        rules.duplicate = true;
-        rules.reorder_every = 3;
-        Duration::ZERO
-    });
 }
 
 /// Two Alertmanagers create silences during the `accident` and for 8 s after it, twice the time
@@ -129,16 +73,6 @@ fn survives<'lab>(
         end.elapsed()
     );
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
-}
-
-#[test]
-fn alertmanagers_started_before_the_tunnel_join_in_ipv4() {
-    joins_over_a_late_tunnel(Family::V4);
-}
-
-#[test]
-fn alertmanagers_started_before_the_tunnel_join_in_ipv6() {
-    joins_over_a_late_tunnel(Family::V6);
 }
 
 /// With `ip_nonlocal_bind`, Alertmanager can listen on an overlay address before the tunnel starts.
@@ -196,4 +130,75 @@ fn gossips_in_both_directions(alertmanagers: &[Alertmanager<'_>]) -> Duration {
     beta.wait_for_silence(&from_alpha, seconds(2));
     alpha.wait_for_silence(&from_beta, seconds(2));
     start.elapsed()
+}
+
+/// Alertmanager gives a silent member 4 s by the wall clock.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn restart_of_a_killed_tunnel_loses_no_member() {
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        survives(&lab, &mut tunnels, "killed and restarted at once", |tunnels| {
+            restart(&mut tunnels[1], || {})
+        });
+    }
+
+    #[test]
+    fn restart_at_another_address_loses_no_member() {
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        survives(&lab, &mut tunnels, "killed, moved and restarted", |tunnels| {
+            restart(&mut tunnels[1], || lab.move_to(2, "192.0.2.22"))
+        });
+    }
+
+    #[test]
+    fn change_of_the_underlay_address_loses_no_member() {
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        survives(&lab, &mut tunnels, "moved to another address", |_| {
+            lab.move_to(2, "192.0.2.22");
+            Duration::ZERO
+        });
+        let endpoint = tunnels[0].peer("machine2").endpoint.map(|address| address.to_string());
+        assert_eq!(endpoint.as_deref(), Some("192.0.2.22:51820"));
+    }
+
+    #[test]
+    fn cable_pulled_for_two_seconds_loses_no_member() {
+        let lab = Lab::new(2);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+        survives(&lab, &mut tunnels, "cable pulled for 2 s", |_| {
+            lab.unplug(2);
+            std::thread::sleep(seconds(2));
+            lab.plug(2);
+            Duration::ZERO
+        });
+    }
+
+    #[test]
+    fn delayed_repeated_and_reordered_datagrams_lose_no_member() {
+        let lab = Lab::new(2);
+        let (forwarder, identities) = over_a_forwarder(&lab);
+        let mut tunnels = Tunnel::start_all(&lab, &identities);
+        survives(&lab, &mut tunnels, "datagrams delayed, duplicated and reordered", |_| {
+            let mut rules = forwarder.rules();
+            rules.delay = millis(30);
+            rules.duplicate = true;
+            rules.reorder_every = 3;
+            Duration::ZERO
+        });
+    }
+
+    #[test]
+    fn alertmanagers_started_before_the_tunnel_join_in_ipv4() {
+        joins_over_a_late_tunnel(Family::V4);
+    }
+
+    #[test]
+    fn alertmanagers_started_before_the_tunnel_join_in_ipv6() {
+        joins_over_a_late_tunnel(Family::V6);
+    }
 }

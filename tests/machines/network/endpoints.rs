@@ -13,16 +13,6 @@ use crate::support::{seconds, wait_for};
 const SPARE: &str = "198.51.100.2:51820";
 
 #[test]
-fn no_member_is_lost_when_the_first_endpoint_dies() {
-    lose_first("192.0.2.2:51820", &["192.0.2.2"]);
-}
-
-#[test]
-fn no_member_is_lost_when_all_addresses_of_the_first_name_die() {
-    lose_first("machine2.test:51820", &["192.0.2.2", "2001:db8::2"]);
-}
-
-#[test]
 fn doctor_names_each_endpoint_that_does_not_answer() {
     let lab = Lab::new(2);
     let _hosts = Hosts::new(lab.machine(1));
@@ -84,4 +74,19 @@ fn lose_first(endpoint: &str, addresses: &[&str]) {
     let (_, time) = wait_for("the failback", seconds(150), || at().filter(|it| it != SPARE));
     println!("{endpoint} is in use again after {time:.1?}");
     alertmanagers.iter().for_each(Alertmanager::assert_calm);
+}
+
+/// Alertmanager gives a silent member 4 s by the wall clock.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn no_member_is_lost_when_the_first_endpoint_dies() {
+        lose_first("192.0.2.2:51820", &["192.0.2.2"]);
+    }
+
+    #[test]
+    fn no_member_is_lost_when_all_addresses_of_the_first_name_die() {
+        lose_first("machine2.test:51820", &["192.0.2.2", "2001:db8::2"]);
+    }
 }

@@ -48,77 +48,6 @@ fn wait_for_transport(tunnel: &Tunnel<'_>, peer: &str, to: bool, from: bool) {
     });
 }
 
-#[test]
-fn cluster_lives_where_only_tcp_passes() {
-    let lab = Lab::new(3);
-    (1..=3).for_each(|number| drop_udp(lab.machine(number)));
-    let capture = Capture::start(lab.machine(1), "eth0");
-    let mut tunnels = Tunnel::start_all(&lab, &identities(3));
-    let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
-    let all = members(3, Family::V4);
-    for alertmanager in &alertmanagers {
-        let time = alertmanager.wait_for_members(&all, seconds(30));
-        println!("all members after {time:.1?}");
-    }
-    wait_for_transport(&tunnels[0], "machine2", true, true);
-    let text = tunnels[0].hushwire("status", &[]).stdout;
-    let text = String::from_utf8_lossy(&text);
-    assert!(text.contains("transport   TCP, because no UDP passes\n"), "{text}");
-
-    let text = tunnels[0].said("doctor");
-    let fix =
-        "open UDP port 51820 there and UDP port 51820 here, also in the firewalls on the path";
-    assert!(text.contains(fix), "{text}");
-
-    let large = "plaintext ".repeat(40_000 / 10);
-    let silence = alertmanagers[0].silence(&large);
-    for other in &alertmanagers[1..] {
-        let (comment, time) = other.wait_for_silence(&silence, seconds(20));
-        assert_eq!(comment, large);
-        println!("40 kB after {time:.1?}");
-    }
-    for at in [0, 1] {
-        tunnels[at].kill();
-        tunnels[at].restart();
-        tunnels[at].wait_until_attached();
-        for peer in ["machine1", "machine2", "machine3"] {
-            if peer != format!("machine{}", at + 1) {
-                wait_for_transport(&tunnels[at], peer, true, true);
-            }
-        }
-    }
-    let silence = alertmanagers[1].silence("after the restarts");
-    for other in [&alertmanagers[0], &alertmanagers[2]] {
-        other.wait_for_silence(&silence, seconds(20));
-    }
-    alertmanagers.iter().for_each(Alertmanager::assert_calm);
-    assert_eq!(capture.stop().count("plaintext"), 0);
-}
-
-#[test]
-fn udp_dies_and_comes_back_and_no_member_is_lost() {
-    let lab = Lab::new(2);
-    let tunnels = Tunnel::start_all(&lab, &identities(2));
-    let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
-    for alertmanager in &alertmanagers {
-        alertmanager.wait_until_ready(&members(2, Family::V4));
-    }
-    wait_for_transport(&tunnels[0], "machine2", false, false);
-    for (to, from) in [(true, false), (false, true), (true, true)] {
-        let dropping = [(to, lab.machine(2)), (from, lab.machine(1))];
-        let dropping = dropping.into_iter().filter(|(is_dropping, _)| *is_dropping);
-        let dropping: Vec<_> = dropping.map(|(_, machine)| machine).collect();
-        dropping.iter().for_each(|machine| drop_udp(machine));
-        wait_for_transport(&tunnels[0], "machine2", to, from);
-        std::thread::sleep(seconds(10));
-        let silence = alertmanagers[0].silence("while UDP is dead");
-        alertmanagers[1].wait_for_silence(&silence, seconds(20));
-        dropping.iter().for_each(|machine| pass_udp(machine));
-        wait_for_transport(&tunnels[0], "machine2", false, false);
-    }
-    alertmanagers.iter().for_each(Alertmanager::assert_calm);
-}
-
 /// `wg set` ends the connection to a peer whose endpoint it changes.
 #[test]
 fn udp_carries_packets_after_wg_has_set_an_endpoint() {
@@ -350,4 +279,80 @@ fn unauthenticated_connections_are_closed_and_limited() {
         outsiders.is_empty().then_some(())
     });
     lab.machine(1).wait_for_echo("10.99.0.2");
+}
+
+/// Alertmanager gives a silent member 4 s by the wall clock.
+mod timed {
+    use super::*;
+
+    #[test]
+    fn cluster_lives_where_only_tcp_passes() {
+        let lab = Lab::new(3);
+        (1..=3).for_each(|number| drop_udp(lab.machine(number)));
+        let capture = Capture::start(lab.machine(1), "eth0");
+        let mut tunnels = Tunnel::start_all(&lab, &identities(3));
+        let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+        let all = members(3, Family::V4);
+        for alertmanager in &alertmanagers {
+            let time = alertmanager.wait_for_members(&all, seconds(30));
+            println!("all members after {time:.1?}");
+        }
+        wait_for_transport(&tunnels[0], "machine2", true, true);
+        let text = tunnels[0].hushwire("status", &[]).stdout;
+        let text = String::from_utf8_lossy(&text);
+        assert!(text.contains("transport   TCP, because no UDP passes\n"), "{text}");
+
+        let text = tunnels[0].said("doctor");
+        let fix =
+            "open UDP port 51820 there and UDP port 51820 here, also in the firewalls on the path";
+        assert!(text.contains(fix), "{text}");
+
+        let large = "plaintext ".repeat(40_000 / 10);
+        let silence = alertmanagers[0].silence(&large);
+        for other in &alertmanagers[1..] {
+            let (comment, time) = other.wait_for_silence(&silence, seconds(20));
+            assert_eq!(comment, large);
+            println!("40 kB after {time:.1?}");
+        }
+        for at in [0, 1] {
+            tunnels[at].kill();
+            tunnels[at].restart();
+            tunnels[at].wait_until_attached();
+            for peer in ["machine1", "machine2", "machine3"] {
+                if peer != format!("machine{}", at + 1) {
+                    wait_for_transport(&tunnels[at], peer, true, true);
+                }
+            }
+        }
+        let silence = alertmanagers[1].silence("after the restarts");
+        for other in [&alertmanagers[0], &alertmanagers[2]] {
+            other.wait_for_silence(&silence, seconds(20));
+        }
+        alertmanagers.iter().for_each(Alertmanager::assert_calm);
+        assert_eq!(capture.stop().count("plaintext"), 0);
+    }
+
+    #[test]
+    fn udp_dies_and_comes_back_and_no_member_is_lost() {
+        let lab = Lab::new(2);
+        let tunnels = Tunnel::start_all(&lab, &identities(2));
+        let alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+        for alertmanager in &alertmanagers {
+            alertmanager.wait_until_ready(&members(2, Family::V4));
+        }
+        wait_for_transport(&tunnels[0], "machine2", false, false);
+        for (to, from) in [(true, false), (false, true), (true, true)] {
+            let dropping = [(to, lab.machine(2)), (from, lab.machine(1))];
+            let dropping = dropping.into_iter().filter(|(is_dropping, _)| *is_dropping);
+            let dropping: Vec<_> = dropping.map(|(_, machine)| machine).collect();
+            dropping.iter().for_each(|machine| drop_udp(machine));
+            wait_for_transport(&tunnels[0], "machine2", to, from);
+            std::thread::sleep(seconds(10));
+            let silence = alertmanagers[0].silence("while UDP is dead");
+            alertmanagers[1].wait_for_silence(&silence, seconds(20));
+            dropping.iter().for_each(|machine| pass_udp(machine));
+            wait_for_transport(&tunnels[0], "machine2", false, false);
+        }
+        alertmanagers.iter().for_each(Alertmanager::assert_calm);
+    }
 }
