@@ -7,7 +7,8 @@ services:
     image: prom/alertmanager
     # hushwire runs on the host, and puts its interface into the container with this name.
     container_name: alertmanager
-    restart: unless-stopped
+    # Docker treats a reload by `docker kill --signal HUP` as a manual stop. Only `always` starts the container at the next boot.
+    restart: always
     ports: ["9093:9093"]
     # At a boot, Docker tells hushwire of this container only after it has started all others.
     entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]

@@ -8,7 +8,8 @@
 services:
   alertmanager:
     image: prom/alertmanager
-    restart: unless-stopped
+    # Docker treats a reload by `docker kill --signal HUP` as a manual stop. Only `always` starts the container at the next boot.
+    restart: always
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     networks: [default, gossip]
