@@ -76,6 +76,14 @@ inspect_member() {
   on docker inspect --format '{{.Id}} {{.State.StartedAt}} {{json .Config}} {{json .HostConfig}}' "$(alertmanager_container)"
 }
 
+# Docker records any signal from `docker kill` as a manual stop. The member must still start with Docker, and join its peer.
+returns_after_sighup() {
+  succeeds docker kill --signal HUP "$(alertmanager_container)"
+  restart docker
+  until_true 90 api /-/ready || fail "no Alertmanager after a SIGHUP and a restart of Docker: $(on docker ps --all)"
+  is_whole_within 60
+}
+
 # Deletes the member's container, and creates it again from Docker's report, as Watchtower does.
 update_container() {
   type_in "name=$(alertmanager_container)"'

@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The README's quick start, which is the guide's new cluster without a running container. The reader is a user with sudo.
+# The README's quick start, which is the guide's new cluster. The reader is a user with sudo.
 docker_new_cluster() {
   local uses_sudo=true
   with_docker_hosts
@@ -24,6 +24,89 @@ docker_new_cluster() {
   type_on_each block:docker-check
   test_alert_arrives
   nothing_is_lost
+}
+
+# The quick start, a new alertmanager.yml, a SIGHUP and a reboot. Then machine2 is removed, and the cluster is undone.
+docker_upkeep() {
+  with_two_machines
+  on_each add_amtool_to_image
+  on_each prepare_docker_host
+  create_keys block:init-first-container
+  type_on_each block:docker-attach
+  type_on_each block:docker-first-start
+  type_on_each block:docker-check
+  add_silence earlier
+
+  config_is_refused 'sed -i "s/receiver: pager/receiver: typo/" alertmanager.yml' 'undefined receiver'
+  config_is_refused 'chmod 600 alertmanager.yml' 'permission denied'
+  on_each replace_receiver
+  type_in 'changed=$(sed s/night-shift/day-shift/ alertmanager.yml); echo "$changed" >alertmanager.yml'
+  type_in 'docker kill --signal HUP alertmanager'
+  until_true 60 has_receiver day-shift || fail 'a reload does not load a file that was edited in place'
+  power_off
+  boot
+  until_true 90 api /-/ready || fail "no Alertmanager after a SIGHUP and a reboot: $(on docker ps --all)"
+  on_each counts_members 2
+  type_on_each block:docker-check
+  on_each gets_silence earlier
+  test_alert_arrives
+
+  type_on 2 block:docker-retire
+  type_on 2 block:docker-disable
+  use_machine 1
+  sed -i --null-data 's/\[\[peer]]\nname = "machine2".*//' "$work/hushwire.toml"
+  save_and_type block:reload
+  succeeds hushwire status
+  has_not_said machine2
+  counts_members 1
+  use_machine 2
+  power_off
+  boot
+  succeeds docker ps --all
+  has_not_said alertmanager
+  refuses inactive systemctl is-active hushwire
+  succeeds grep earlier /var/lib/docker/volumes/monitoring_alertmanager/_data/silences
+
+  type_on 1 block:docker-retire
+  type_on 1 block:docker-detach
+}
+
+# The file for the host network. Docker applies the restart policies whenever it starts, as at a boot.
+host_network_upkeep() {
+  add_amtool_to_image
+  with_project_directory
+  type_in "$(guide_block block:docker-host-network)"
+  deploy <config/docker/launcher.yml
+  is_member
+  type_in 'sed -i s/here/night-shift/ alertmanager.yml'
+  type_in "$(guide_block block:docker-change-config | sed 's/compose run/compose -p trial run -T/')"
+  has_receiver night-shift || fail 'the restart has not loaded the new file'
+  returns_after_sighup
+}
+
+# `sh -c` starts both containers, and would drop the trial's --version. machine1 has the shell's line in its entrypoint, and
+# machine2 in its command.
+shell_entrypoints() {
+  with_docker_hosts
+  on_each start_shell_project
+  on_each add_own_silence
+  create_keys block:init-first-container
+  type_on_each block:docker-attach
+  on_each add_launcher_to_shell
+
+  use_machine 1 && deploy_shell
+  # The trial cannot see a typo in the shell's line, so the wait for the API must.
+  use_machine 2
+  sed -i 's/--storage.path/--storage.typo/' "$tree$COMPOSE_FILE"
+  type_failing "$(guide_block block:docker-script-deploy)"
+  type_in 'docker compose logs alertmanager'
+  said --storage.typo
+  sed -i 's/--storage.typo/--storage.path/' "$tree$COMPOSE_FILE"
+  deploy_shell
+
+  type_on_each block:docker-check
+  on_each gets_silence of-machine1
+  on_each gets_silence of-machine2
 }
 
 # On machine1, a unit owns the container, kills it, and keeps no storage. machine2 has a Compose service with an anonymous
@@ -149,7 +232,7 @@ growing_cluster() {
   on_each counts_members 3
   type_on_each block:docker-check
 
-  for number in 2 3; do use_machine "$number" && type_in 'docker compose stop'; done
+  for number in 2 3; do type_on "$number" block:docker-retire; done
   use_machine 1 && remove_launcher_from_project
   type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
   gets_silence of-machine1
@@ -223,6 +306,15 @@ start_separate_project() {
   type_in "$(guide_block block:docker-up)"
 }
 
+start_shell_project() {
+  local line='sed s/pager/rendered/ /etc/alertmanager/alertmanager.yml >/tmp/am.yml &&' start
+  line+=' exec /bin/alertmanager --config.file=/tmp/am.yml --storage.path=/alertmanager'
+  start=("    entrypoint: [sh, -c, '$line']")
+  ((machine == 1)) || start=('    entrypoint: [sh, -c]' "    command: ['$line']")
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+    '    ports: ["9093:9093"]' "${start[@]}" | deploy
+}
+
 separate_container_flags() {
   echo "$IMAGE_FLAGS --cluster.listen-address=:6783 --cluster.peer=${HOSTS[3 - machine]}:6783"
 }
@@ -251,7 +343,7 @@ move_project_as_printed() {
   deploy_and_join "$(guide_block block:docker-up)"
 }
 
-# add_launcher_to_project CONTAINER: step 3 of a new cluster.
+# add_launcher_to_project CONTAINER: replaces a running container that has never been in a cluster.
 add_launcher_to_project() {
   type_in "$(guide_block block:docker-before-launcher)"
   merge_printed_lines "docker:$1"
@@ -259,9 +351,31 @@ add_launcher_to_project() {
   gets_silence "of-machine$machine"
 }
 
+# Edits the Compose file, and does the trial, which must leave only the old container.
+add_launcher_to_shell() {
+  local before
+  before=$(inspect_member)
+  type_in "$(guide_block block:docker-before-launcher)"
+  # The launcher is not mounted yet, so nothing may be deployed.
+  type_failing "$(guide_block block:docker-script-deploy)"
+  said 'no such file'
+  merge_printed_lines docker:alertmanager
+  said 'Your own entrypoint'
+  sed -i "s#exec \(/bin/alertmanager [^']*\)#exec /opt/hushwire/hushwire exec --wait=30 -- \1 \"\$\$@\"#" "$tree$COMPOSE_FILE"
+  # A trial that starts a second Alertmanager never ends.
+  type_in "timeout --signal KILL 90 $(guide_block block:docker-script-trial)"
+  said 'alertmanager, version'
+  [[ $(inspect_member) == "$before" ]] || fail "the trial has changed the containers: $(on docker ps)"
+}
+
+deploy_shell() {
+  type_in "$(guide_block block:docker-script-deploy)"
+  has_receiver rendered || fail "machine$machine lacks the configuration that its shell renders"
+}
+
 # The lines for the storage stay.
 remove_launcher_from_project() {
-  type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:docker-up)"
+  type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:quick-restart-containers)"
 }
 
 # Sets $options and $words to what `attach` prints for `docker run`: before the image, and after it.
@@ -280,6 +394,29 @@ move_container_unit() {
 }
 
 # Afterwards
+
+# config_is_refused COMMANDS TEXT: they break alertmanager.yml. The guide's commands must say so, and restart nothing.
+config_is_refused() {
+  local before
+  before=$(inspect_member)
+  type_in "cp alertmanager.yml good.yml; $1"
+  type_failing "$(guide_block block:docker-change-config)"
+  said "$2"
+  [[ $(inspect_member) == "$before" ]] || fail "the member was restarted after $1"
+  type_in 'mv good.yml alertmanager.yml'
+}
+
+replace_receiver() {
+  type_in 'sed -i s/pager/night-shift/ alertmanager.yml; curl -fsS -X POST localhost:9093/-/reload'
+  has_receiver pager || fail 'a reload loads a replaced file after all'
+  type_in "$(guide_block block:docker-change-config)"
+  said "joined: machine$((3 - machine))"
+  has_receiver night-shift || fail 'the restart has not loaded the new file'
+}
+
+has_receiver() {
+  api /api/v2/receivers | grep "\"$1\""
+}
 
 # The other member must know of the shutdown long before its probes would fail, and the boot must log no warning.
 reboot_member() {
@@ -313,6 +450,11 @@ prepare_docker_host() {
   install_package
   start_docker
   cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+}
+
+# The official image has amtool. Call this before the image is imported.
+add_amtool_to_image() {
+  install -D -t "$tree/root/stock/bin" "$tree/usr/bin/amtool"
 }
 
 # The neighbours are in a Compose project, and Alertmanager joins its network.

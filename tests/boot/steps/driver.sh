@@ -22,14 +22,15 @@ driver_faults() {
   succeeds docker network rm gossip
   sed 's/^    image: .*/&\n    container_name: alertmanager/' config/docker/network-driver.yml | deploy
   is_whole_within 60
+  returns_after_sighup
   succeeds hushwire wait --joined
   reinstall
   refuses 'needs the network driver' dpkg --remove hushwire
   is_whole_within 30
   type_in 'docker compose stop alertmanager'
   type_in "$(guide_block block:driver-leave | sed 's/gossip/monitoring_&/')"
-  deploy <config/docker/compose.yml
-  type_in "$(guide_block block:docker-joined)"
+  cp config/docker/compose.yml "$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-deploy)"
   is_whole_within 60
 }
 
@@ -88,6 +89,7 @@ driver_quick_restart() {
   add_silence moved
   on_each gets_silence moved
   remove_strict
+  type_on_each block:export-silences
   on_each type_in 'cp compose.old compose.yml'
   quick_restart restart_members block:quick-restart-containers
   type_in "$(guide_block block:quick-restart-members)"
