@@ -61,6 +61,10 @@
         options: --limit machine1.example.org
         fails_with: outside the overlay on machine2.example.org
 
+    - name: The message says how to keep that member down
+      ansible.builtin.assert:
+        that: "'disable its service' in run.stdout"
+
     - name: That run has finished the pause, and no file has strict
       ansible.builtin.shell: test $(ps -o etimes= {{ pid_after.stdout }}) -ge 120 && ! grep ^strict /etc/hushwire/hushwire.toml
       changed_when: false

@@ -15,7 +15,8 @@
       ansible.builtin.fail:
         msg: >-
           Alertmanager runs outside the overlay on {{ outside | unique | join(', ') }}, where strict would cut it off.
-          Include that machine in step 2, or stop its member, and repeat the run.
+          Include that machine in the run, or stop its member, and repeat the run.
+          A stopped member returns at boot, unless you remove its container (without -v) or disable its service.
       vars:
         outside: >-
           {{ _hushwire_reports | selectattr('member.state', 'in', ['alone', 'outside']) | map(attribute='host') | list
