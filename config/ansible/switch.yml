@@ -1,4 +1,4 @@
-# For members that cannot take the rolling restart of playbook.yml: see "Members that cannot roll" in README.md.
+# Migrates members that playbook.yml refuses: see "When a rolling restart isn't possible" in README.md.
 - name: Connect the machines
   hosts: alertmanager
   become: true

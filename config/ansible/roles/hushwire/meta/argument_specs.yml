@@ -108,7 +108,7 @@ argument_specs:
         C(hushwire_old_transport), whose services they start and enable.
     options:
       hushwire_quick_restart:
-        description: Whether all other members restart as soon as the first one answers. It is for members that cannot roll.
+        description: Whether all other members restart as soon as the first one answers. Use it after switch.yml.
         type: bool
         default: false
       hushwire_behind_proxies:

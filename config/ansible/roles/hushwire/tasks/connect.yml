@@ -103,7 +103,7 @@
   ansible.builtin.fail:
     msg: >-
       {{ _hushwire_report.member.exception.advice }}. No Alertmanager was restarted.
-      With Ansible, run switch.yml instead of a quick restart: see "Members that cannot roll" in the Ansible guide.
+      With Ansible, run switch.yml instead of a quick restart: see "When a rolling restart isn't possible" in the Ansible guide.
   when: _hushwire_report.member.exception is not none
 
 - name: Require that the live cluster answers through the tunnels
