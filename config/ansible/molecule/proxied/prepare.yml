@@ -7,7 +7,7 @@
     - name: Prepare the machine
       ansible.builtin.import_tasks: ../shared/tasks/image.yml
       vars:
-        image_programs: /usr/bin/socat /usr/bin/pgrep /usr/bin/pkill /usr/bin/setpriv
+        image_programs: /usr/bin/socat /usr/bin/pgrep /usr/bin/pkill /usr/bin/setpriv /usr/bin/sleep
         image_user: 0
 
     - name: Make the key and the certificate of both proxies
@@ -48,11 +48,12 @@
               server other {{ other }}:4002 {{ tls }}
             listen datagrams-in
               bind :4002 {{ tls }}
-              server member /run/gossip/received
+              server member /run/gossip/from-peer-udp
           /etc/alertmanager/start.sh: |
             socat TCP-LISTEN:4000,fork UNIX:/run/gossip/streams &
             socat -u UDP-RECVFROM:4000,fork UNIX:/run/gossip/datagrams &
-            socat -u UNIX-LISTEN:/run/gossip/received,fork,unlink-early UDP:127.0.0.1:9094 &
+            socat UNIX-LISTEN:/run/gossip/from-peer-udp,fork UDP4:127.0.0.1:9094 &
+            until socat /dev/null UNIX:/run/gossip/from-peer-udp; do sleep 1; done
             setpriv --reuid 65534 --regid 65534 --clear-groups /bin/alertmanager "$@" &
             trap 'kill $!; exit 0' TERM
             wait

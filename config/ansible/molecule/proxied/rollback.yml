@@ -12,6 +12,30 @@
         name: haproxy
         state: started
 
+    # The script signals only Alertmanager, so Docker kills its socat at each stop.
+    - name: The old script has left its socket behind
+      ansible.builtin.command: test -S /run/gossip/from-peer-udp
+      changed_when: false
+
+    - name: Skip the guide's first step, so that the script hangs
+      ansible.builtin.import_tasks: ../shared/tasks/run_rollback.yml
+      vars:
+        fails_at: Wait until the member has joined the others
+
+    - name: Only the first machine has lost its Alertmanager
+      ansible.builtin.command: pidof alertmanager
+      register: running
+      changed_when: false
+      failed_when: (running.rc != 0) != (inventory_hostname == 'machine1.example.org')
+
+    - name: Give the script unlink-early, as the guide's diff does, and leave the socket
+      ansible.builtin.replace:
+        path: /etc/alertmanager/start.sh
+        regexp: "{{ change[0][1:] | regex_escape }}"
+        replace: "{{ change[1][1:] }}"
+      vars:
+        change: "{{ blocks['block:haproxy-unlink-early'].splitlines() }}"
+
     - name: Let the second machine's next detach fail
       ansible.builtin.copy:
         dest: /usr/local/bin/hushwire

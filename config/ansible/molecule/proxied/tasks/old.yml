@@ -5,6 +5,7 @@
     name: alertmanager
     image: prom/alertmanager
     recreate: true
+    restart_policy: always
     entrypoint: [/bin/sh, /etc/alertmanager/start.sh]
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml

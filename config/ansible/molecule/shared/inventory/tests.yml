@@ -9,6 +9,6 @@ alertmanager:
     api: http://127.0.0.1:9093/api/v2
     guide: "{{ lookup('file', playbook_dir ~ '/../../README.md') }}"
     # The guide's named blocks.
-    blocks: "{{ dict(guide | regex_findall('(?s)<!-- (block:[a-z-]+) -->.```[a-z]+.(.*?)```')) }}"
+    blocks: "{{ dict(guide | regex_findall('(?s)<!-- (?:copy of )?(block:[a-z-]+) -->.```[a-z]+.(.*?)```')) }}"
     number: "{{ hushwire_address[-1] }}"
     scratch: "{{ lookup('env', 'PAGES') | dirname }}"
