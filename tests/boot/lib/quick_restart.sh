@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# prepare_members COMMAND...: steps 3 and 4, or step 2 of the rollback. The function must restart no member.
+# prepare_members COMMAND...: exports the silences, and runs that function on each machine. It must restart no member.
 prepare_members() {
   local before
   before=$(on_each member_start)
@@ -28,7 +28,7 @@ restart_members() {
   restart_in_order "$(guide_block "$1")"
 }
 
-# restart_in_order COMMANDS: step 5. Types them on machine1, and then on all other machines at once. They must fail on machine
+# restart_in_order COMMANDS: types them on machine1, and then on all other machines at once. They must fail on machine
 # number $broken, and only there. With $terminal_delay, the reader needs that many seconds to reach each next terminal.
 restart_in_order() {
   local number status terminals=()
@@ -47,15 +47,15 @@ restart_in_order() {
   done
 }
 
-# Steps 6 and 7. From here on, no payload may use the gossip port.
+# Checks the cluster, and turns on strict. From here on, no payload may use the gossip port.
 finish_quick_restart() {
   reset_capture
   type_on_each block:docker-check
   add_offered_strict
 }
 
-# there_and_back BLOCK PREPARE RESTORE: types all from step 2 on, with that block for step 5. One function prepares a
-# member for the move, and the other for the rollback.
+# there_and_back BLOCK PREPARE RESTORE: starts at the check of the tunnels, and restarts with that block. One function
+# prepares a member for the move, and the other for the rollback.
 there_and_back() {
   type_on_each block:quick-restart-tunnels
   prepare_members "$2"

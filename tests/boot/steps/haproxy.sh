@@ -25,17 +25,24 @@ haproxy_cluster() {
   plaintext_stayed_inside
 }
 
+# machine2 keeps its script for the sake of `chown`. Both old scripts return to a stale socket.
 haproxy_rollback() {
   with_proxied_containers 0.0.0.0
   start_prometheus 2
   start_alerts
   attach_live_containers
-  on_each move_proxied
+  use_machine 1 && move_proxied
+  use_machine 2 && move_with_script
   on_each waits_for_offer 'strict = 65534'
+  on_each leave_stale_socket
+  on_each add_unlink_early
+  type_on_each block:haproxy-reload
   on_each deploy_proxied '[- ]'
   type_on 1 block:haproxy-restart
+  on_each socat_listens
   on_each counts_members 2
   type_on_each block:docker-detach
+  on_each lists_old_members
   on_each shares_new_silence
   nothing_is_lost
   plaintext_stayed_inside
@@ -66,16 +73,17 @@ loopback_containers() {
   detach_proxied_containers
 }
 
-# Old and moved members meet through the tunnel here, so machine1's must forget the overlay after the rollback.
+# Old and moved members meet through the tunnel here, so they must forget the overlay after the rollback.
 containers_beside_proxy() {
   proxy_port=9094
   script_waits=true with_proxied_containers 0.0.0.0
   proxied_containers_move_and_return
-  use_machine 1 && quick_restart type_in "$(guide_block block:haproxy-restart)"
+  on_each quick_restart type_in "$(guide_block block:haproxy-restart)"
   detach_proxied_containers
 }
 
-# Each old script leaves its socket behind at its last stop, as on a busy machine. So does machine2's in the rollback.
+# Each old script leaves its socket behind at its last stop, as on a busy machine. So do both in the rollback, where the
+# reader forgets unlink-early on machine2.
 run_behind_haproxy() {
   edit=edit_proxied_project plan=plan_script_change old_script=waiting_script
   before_first_deploy=$(guide_block block:run-leave)$'\n'$KILL_LISTENER
@@ -90,8 +98,8 @@ run_behind_haproxy() {
   finish_pod_move
 
   undo_second_deploy
-  use_machine 1 && deploy_stage old
-  use_machine 2 && edit_proxied_project old && replace_member deploy_despite_stale_socket
+  use_machine 1 && deploy_stage old "$KILL_LISTENER"
+  use_machine 2 && forgets_unlink=true edit_proxied_project old && replace_member deploy_despite_stale_socket
   has_rolled_back
   on_each shares_new_silence
   plaintext_stayed_inside
@@ -137,6 +145,39 @@ both_advise() {
 move_proxied() {
   type_in "$(guide_block block:haproxy-leave)"
   deploy_proxied '[+ ]'
+  succeeds docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' alertmanager
+  said always
+}
+
+# The storage belongs to root, as a new volume does, until the guide's script has run.
+move_with_script() {
+  local storage
+  storage=$(on docker inspect --format '{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' alertmanager)
+  guide_block block:haproxy-new-script | install /dev/stdin "$tree$START_SCRIPT.new"
+  write_proxied_project '[+ ]'
+  sed -i "/user:/d; s#entrypoint: .*#entrypoint: [$START_SCRIPT.new]#" "$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:haproxy-leave)"
+  succeeds chown root "$storage"
+  type_in "$(guide_block block:docker-deploy)"
+  succeeds stat --format %u "$storage"
+  said 65534
+}
+
+# Applies the guide's diff to the old script.
+add_unlink_early() {
+  local script change
+  script=$(<"$tree$START_SCRIPT")
+  mapfile -t change < <(guide_block block:haproxy-unlink-early | cut -c 2-)
+  echo "${script/"${change[0]}"/"${change[1]}"}" | install /dev/stdin "$tree$START_SCRIPT"
+}
+
+leave_stale_socket() {
+  succeeds sh -c 'socat "UNIX-LISTEN:$0,unlink-early,unlink-close=0,accept-timeout=0.1" /dev/null; test -S "$0"' \
+    "$PROXY_SOCKETS/from-peer-udp"
+}
+
+socat_listens() {
+  succeeds socat /dev/null "UNIX-CONNECT:$PROXY_SOCKETS/from-peer-udp"
 }
 
 # deploy_proxied MARKS
@@ -189,18 +230,24 @@ proxied_containers_move_and_return() {
   there_and_back block:quick-restart-proxied-containers change_proxied_project restore_proxied_project
 }
 
+# The running container holds the service's fixed address, so the trial cannot use Compose.
 change_proxied_project() {
   delete_gossip_sections
   cp "$tree$COMPOSE_FILE" "$disk/compose.yml"
   write_proxied_project '[+ ]'
+  type_in "$(guide_block block:docker-run-trial | sed 's#prom/alertmanager#my-alertmanager#')"
+  said 'alertmanager, version'
 }
 
 restore_proxied_project() {
+  leave_stale_socket
+  add_unlink_early
   restore_gossip_sections
   cp "$disk/compose.yml" "$tree$COMPOSE_FILE"
 }
 
 detach_proxied_containers() {
+  on_each socat_listens
   type_on_each block:docker-detach
   on_each shares_new_silence
   nothing_is_lost
@@ -251,6 +298,7 @@ edit_proxied_project() {
   edit_project "$1"
   [[ $1 != old ]] || marks='[- ]'
   script_ending_in "$marks" <"$disk/start.sh" | install /dev/stdin "$tree$START_SCRIPT"
+  [[ $1 != old || ${forgets_unlink-} ]] || add_unlink_early
   if [[ $1 == second ]]; then
     sed -i '/socat/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
     sed -i '\#:/run/gossip#d' "$tree$COMPOSE_FILE"
@@ -329,7 +377,7 @@ prepare_proxied_container() {
   succeeds systemctl enable --now docker
   copy_program socat
   succeeds sh -ec 'mkdir -p /root/image/bin && cd /root/image
-    cp $(which sh sleep socat pkill setpriv amtool) bin/
+    cp $(which sh chown sleep socat pkill setpriv amtool) bin/
     cp /usr/bin/prometheus-alertmanager bin/alertmanager
     cp --parents --dereference --recursive $(ldd bin/* | grep -o "/[^ ]*\.so[^ ]*" | sort -u) /usr/share/prometheus .
     install -d -o nobody alertmanager

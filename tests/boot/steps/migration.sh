@@ -31,7 +31,7 @@ one_address() {
   nothing_is_lost
 }
 
-# The storage is an anonymous volume.
+# The storage is an anonymous volume. machine3's new entrypoint is a shell.
 tls_containers() {
   create_certificate "$THREE_HOSTS"
   with_live_members start_tls_project 3
@@ -226,7 +226,22 @@ END
 prepare_tls_project() {
   merge_printed_lines docker:alertmanager
   sed -i.old 's/, "9094:9094"//' "$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:quick-restart-trial)"
+  if ((machine == 3)); then
+    start_through_shell
+    type_in "$(guide_block block:quick-restart-script-trial)"
+  else
+    type_in "$(guide_block block:quick-restart-trial)"
+  fi
+  said 'alertmanager, version'
+}
+
+# The shell takes a trial's --version as its $0, so the ordinary trial would start a second Alertmanager.
+start_through_shell() {
+  local line='exec /opt/hushwire/hushwire exec --wait=30 -- /bin/alertmanager'
+  line+=' --config.file=/etc/prometheus/alertmanager.yml --storage.path=/alertmanager'
+  sed -i "s#entrypoint: .*#entrypoint: [/bin/sh, -c, '$line']#" "$tree$PROJECT/compose.override.yml"
+  type_in 'docker compose config'
+  said /bin/sh
 }
 
 # Of the printed lines, only those for the storage stay.
