@@ -18,7 +18,8 @@ services:
 
   alertmanager:
     image: prom/alertmanager
-    restart: unless-stopped
+    # With any other policy, a reload by `docker kill --signal HUP` keeps the container down at the next boot.
+    restart: always
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     depends_on:

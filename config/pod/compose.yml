@@ -5,8 +5,10 @@
 # - Other containers cannot reach Alertmanager by name, and its API listens on all addresses unless you set
 #   --web.listen-address.
 # - The host's firewall must allow port 51820 and the interface hush0.
-# - hushwire's firewall table outlives the sidecar, and would block plaintext gossip after a rollback. To remove it, stop both
-#   containers, and run:
+# - hushwire's firewall table outlives the sidecar, and would block plaintext gossip after a rollback. Remove the sidecar
+#   before the table: a container that is only stopped returns at the next boot.
+#     docker compose stop -t 30 alertmanager
+#     docker compose rm --stop --force hushwire
 #     docker run --rm --network host --cap-add NET_ADMIN hushwire firewall --remove
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
@@ -19,7 +21,8 @@ services:
 
   alertmanager:
     image: prom/alertmanager
-    restart: unless-stopped
+    # With any other policy, a reload by `docker kill --signal HUP` keeps the container down at the next boot.
+    restart: always
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     network_mode: host
@@ -41,7 +44,7 @@ services:
     image: hushwire
     # Not --sidecar, with which `strict` would apply to every process on the host.
     command: [up, --watch]
-    restart: unless-stopped
+    restart: always
     network_mode: host
     cap_drop: [ALL]
     cap_add: [NET_ADMIN]

@@ -108,7 +108,9 @@ run_new_cluster() {
     'docker compose kill && docker compose up --detach'; do
     survives type_in "$event"
   done
+  loads_replaced_config survives type_pod_block block:run-change-config
   survives update_container
+  reload_by_signal
   survives_reboot
   member_stays type_in 'pkill -KILL --full "^[/a-z]*hushwire up"'
   member_stays second_container_has_no_tunnel
@@ -175,7 +177,7 @@ run_migration() {
 }
 
 run_third_machine() {
-  local before
+  local before retired
   with_two_machines
   on_each with_shipped_file run.yml
   prepare_new_pod_machines
@@ -196,7 +198,10 @@ run_third_machine() {
   on_each counts_members 3
   on_each type_pod_block block:run-check
 
-  type_in 'docker compose down'
+  retired=$(member_name)
+  type_pod_block block:run-retire
+  (use_machine 1 && has_forgotten "$retired")
+  stays_retired
   power_off
   unset 'leaders[3]'
   sed -i '$!N; /^\[\[peer\]\]\nname = "machine3"/Q; P; D' "$work/hushwire.toml"
@@ -225,6 +230,7 @@ run_variants() {
   runs_alone_after '\#/var/#d' 'private.key does not exist'
   type_in 'mv private.key /etc/hushwire/'
   counts_members 2
+  invalid_config_is_noticed
 
   deploy_own_image_and_script
   type_pod_block block:run-check
@@ -303,6 +309,16 @@ first_member_fails() {
   edit_project old
   type_pod_block block:run-deploy
   rejoins
+}
+
+# Alertmanager joins the cluster before it reads its configuration, so a join alone proves nothing.
+invalid_config_is_noticed() {
+  type_in "sed -i 's/^route:/rout:/' alertmanager.yml"
+  type_failing "$(guide_block block:run-change-config)"
+  has_not_said joined:
+  type_in "sed -i 's/^rout:/route:/' alertmanager.yml"
+  type_pod_block block:run-change-config
+  said 'joined: machine2'
 }
 
 # Neither machine publishes the tunnel's port, until the check of step 2 fails. machine1 then gets it.

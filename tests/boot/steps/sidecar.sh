@@ -30,6 +30,9 @@ sidecar_new_cluster() {
   type_in 'docker compose rm --stop --force hushwire'
   restart docker
   sidecar_rejoins
+  loads_replaced_config type_in "$(guide_block block:sidecar-deploy)"
+  sidecar_rejoins
+  reload_by_signal
   power_off
   boot
   sidecar_rejoins
@@ -38,9 +41,15 @@ sidecar_new_cluster() {
   on_each type_pod_block block:run-check
   on_each gets_silence earlier
 
-  # The unit leaves a stopped member alone.
-  type_in 'docker compose stop; systemctl reset-failed; systemctl restart docker; ! systemctl start alertmanager-sidecar'
+  # The unit leaves a stopped member alone, but Docker's next start brings both containers back.
+  type_in 'docker compose stop -t 30 alertmanager; docker compose stop; ! systemctl start alertmanager-sidecar'
   [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
+  restart docker
+  sidecar_rejoins
+
+  type_pod_block block:sidecar-remove-unit
+  type_pod_block block:sidecar-retire
+  stays_retired
 }
 
 sidecar_to_run() {
