@@ -231,6 +231,7 @@ run_variants() {
   type_in 'mv private.key /etc/hushwire/'
   counts_members 2
   invalid_config_is_noticed
+  script_trial_checks_key
 
   deploy_own_image_and_script
   type_pod_block block:run-check
@@ -404,6 +405,14 @@ runs_alone_after() {
   has_no_foreign_advice
 }
 
+script_trial_checks_key() {
+  cp config/pod/run.yml "$tree$COMPOSE_FILE"
+  trial_bypasses_shell block:run-script-trial
+  sed -i '\#/etc/hushwire#s#/etc/hushwire#&/hushwire.toml#g' "$tree$COMPOSE_FILE"
+  type_failing "$(guide_block block:run-script-trial)"
+  said 'private.key does not exist'
+}
+
 # The second member would page after its peer timeout of 15 s.
 test_alert_pages_once() {
   on_each test_alert_arrives
@@ -476,16 +485,11 @@ start_lone_project() {
 deploy_lone_project() {
   type_pod_block block:export-silences
   edit_project second
-  passes_trial
+  passes_trial block:run-trial
   type_pod_block block:run-deploy
   reader_shell "$(guide_block block:run-doctor)" "$work/said" || true
   said '✓ it can write its storage'
   member_pages_alone
-}
-
-passes_trial() {
-  type_pod_block block:run-trial
-  said 'alertmanager, version'
 }
 
 start_host_project() {
@@ -531,7 +535,7 @@ deploy_own_image_and_script() {
   type_in 'docker build --tag own - <Dockerfile'
   sed -e 's#image: .*#image: own\n    init: true#; /entrypoint:/,/--storage.path/d; \#/usr/local/bin#d' \
     -e '/ user: /r '<(guide_block block:run-own-entrypoint) config/pod/run.yml >"$tree$COMPOSE_FILE"
-  passes_trial
+  passes_trial block:run-script-trial
   type_pod_block block:run-deploy
 }
 

@@ -22,6 +22,7 @@ sidecar_live_cluster() {
 # Docker starts the two containers in any order, so it restarts several times.
 sidecar_new_cluster() {
   with_sidecars "$hushwire"
+  trial_bypasses_shell block:sidecar-script-trial
   for _ in {1..10}; do
     restart docker
     sidecar_rejoins
