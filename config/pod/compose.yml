@@ -1,4 +1,4 @@
-# Alertmanager and a hushwire sidecar on the host network, for existing setups; a new one takes run.yml. The two share only
+# Alertmanager and a hushwire sidecar on the host network, for existing setups; for a new one, use run.yml. The two share only
 # hushwire's state directory, so they can start, restart and be upgraded in any order, with `docker compose up --detach`.
 # Put your alertmanager.yml beside this file.
 #
