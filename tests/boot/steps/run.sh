@@ -230,7 +230,7 @@ run_variants() {
   runs_alone_after '\#/var/#d' 'private.key does not exist'
   type_in 'mv private.key /etc/hushwire/'
   counts_members 2
-  invalid_config_is_noticed
+  member_stays bad_config_is_refused
   script_trial_checks_key
 
   deploy_own_image_and_script
@@ -312,14 +312,15 @@ first_member_fails() {
   rejoins
 }
 
-# Alertmanager joins the cluster before it reads its configuration, so a join alone proves nothing.
-invalid_config_is_noticed() {
+# Root could read the second file, but Alertmanager could not.
+bad_config_is_refused() {
   type_in "sed -i 's/^route:/rout:/' alertmanager.yml"
   type_failing "$(guide_block block:run-change-config)"
-  has_not_said joined:
-  type_in "sed -i 's/^rout:/route:/' alertmanager.yml"
-  type_pod_block block:run-change-config
-  said 'joined: machine2'
+  said 'field rout not found'
+  type_in "sed -i 's/^rout:/route:/' alertmanager.yml; chmod 600 alertmanager.yml"
+  type_failing "$(guide_block block:run-change-config)"
+  said 'permission denied'
+  type_in 'chmod 644 alertmanager.yml'
 }
 
 # Neither machine publishes the tunnel's port, until the check of step 2 fails. machine1 then gets it.
