@@ -488,9 +488,14 @@ deploy_lone_project() {
   edit_project second
   passes_trial block:run-trial
   type_pod_block block:run-deploy
-  reader_shell "$(guide_block block:run-doctor)" "$work/said" || true
-  said '✓ it can write its storage'
   member_pages_alone
+  if ((machine == 1)); then
+    type_failing "$(guide_block block:run-doctor)"
+    grep ✗ "$work/said" | diff - <(guide_block block:run-lone-failures | with_addresses) || fail 'the guide shows other failures'
+  else
+    type_pod_block block:run-doctor
+  fi
+  said '✓ it can write its storage'
 }
 
 start_host_project() {
