@@ -10,6 +10,7 @@
 #     docker compose stop -t 30 alertmanager
 #     docker compose rm --stop --force hushwire
 #     docker run --rm --network host --cap-add NET_ADMIN hushwire firewall --remove
+#   Then deploy your original Compose file.
 services:
   # Copies the binary for Alertmanager's entrypoint, and exits.
   launcher:

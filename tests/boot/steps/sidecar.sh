@@ -53,6 +53,26 @@ sidecar_new_cluster() {
   stays_retired
 }
 
+# compose.yml: both containers survive a reload, and the commands in its comment remove the sidecar for good.
+sidecar_host_network() {
+  with_two_machines
+  on_each with_shipped_file compose.yml
+  on_each build_hushwire_image
+  prepare_new_pod_machines
+  on_each type_in 'docker compose up --detach'
+  on_each counts_members 2
+
+  type_in 'docker kill --signal HUP $(docker ps --quiet)'
+  restart docker
+  sidecar_rejoins
+
+  type_in "$(sed -n 's/^# *docker /docker /p' config/pod/compose.yml)"
+  restart docker
+  [[ -z $(on docker ps --all --quiet --filter name=hushwire) ]] || fail "the sidecar stays: $(on docker ps --all)"
+  succeeds nft list tables
+  has_not_said hushwire
+}
+
 sidecar_to_run() {
   dpkg-deb --extract "$run/0.11.deb" "$work/old"
   with_sidecars "$work/old/usr/bin/hushwire"
