@@ -4,7 +4,7 @@
 # Helm replaces lists. If your values set one of these lists too, join them.
 # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
 # without its key starts that much later. The chart's own probe would kill the waiting launcher within 30 s.
-command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, /bin/alertmanager]
+command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
 livenessProbe:
   initialDelaySeconds: 70
 # Delete this from your copy if Alertmanager already runs without it: members with different labels ignore each other.

@@ -44,7 +44,7 @@ spec:
     - name: alertmanager
       # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
       # without its key starts that much later. The operator's liveness probe allows 90 s.
-      command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, /bin/alertmanager]
+      command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
     # An ordinary container without probes, so that Alertmanager never waits for it.
     - name: hushwire
       image: *image

@@ -5,8 +5,9 @@
 # The command has kubectl and helm with one context for each cluster, and `on-node N COMMAND`. The nodes are 192.0.2.N,
 # counted through all clusters. Names below example.org come from $KUBE_WORK/hosts. Nothing is pulled: the nodes have each
 # --image, an image of each static --program, and prom/alertmanager and prom/prometheus from the binaries of Debian
-# unstable. The former has busybox too, except with the tag distroless, and $KUBE_ALERTMANAGER is its binary. helm is version 4,
-# and the folder $KUBE_HELM_3 has the oldest version that the chart supports.
+# unstable. prom/alertmanager has busybox too, and sets no PATH. With the tag vendor, it has no shell, and its binaries are
+# below /opt. $KUBE_ALERTMANAGER is its binary. helm is version 4, and the folder $KUBE_HELM_3 has the oldest version that the
+# chart supports.
 #
 # A changed ConfigMap or Secret reaches a pod within seconds. On the --slow-node, it takes the usual minute or more; that node has
 # the taint `slow`.
@@ -97,10 +98,10 @@ start() {
 }
 
 fill_cache() {
-  local debian=$CACHE/debian root
-  local alertmanager='{"User": "65534:65534", "Entrypoint": ["/bin/alertmanager"], "Env": ["PATH=/bin"], "WorkingDir": "/alertmanager"}'
-  [[ ! -e $CACHE/complete || ! -e $CACHE/images/distroless.tar ]] || return 0
-  rm -f "$CACHE/complete"
+  local debian=$CACHE/debian root vendor=$CACHE/images/vendor
+  local common='"User": "65534:65534", "WorkingDir": "/alertmanager"'
+  [[ ! -e $CACHE/complete || ! -e $vendor.tar ]] || return 0
+  rm -rf "$CACHE"/{complete,images}
   mkdir -p "$CACHE"/{bin,images}
   [[ -x $CACHE/conda/bin/kubelet ]] || micromamba create --quiet --yes --prefix "$CACHE/conda" --channel conda-forge \
     kubernetes-{server,node,client}=1.34 kubernetes-helm=4 etcd coredns runc >&2
@@ -119,11 +120,13 @@ fill_cache() {
   ldd "$root/bin/alertmanager" | grep -o '/[^ ]*' | xargs cp --parents --dereference --target-directory "$root"
   (cd "$debian" && cp -r --parents usr/share/prometheus "$root")
   install -d -o 65534 -g 65534 "$root/alertmanager"
-  cp --archive --no-target-directory "$root" "$CACHE/images/distroless"
-  image "$CACHE/images/distroless" prom/alertmanager:distroless "$alertmanager"
+  cp --archive --no-target-directory "$root" "$vendor"
+  mkdir "$vendor/opt"
+  mv "$vendor/bin" "$vendor/opt/"
+  image "$vendor" prom/alertmanager:vendor "{$common, \"Entrypoint\": [\"/opt/bin/alertmanager\"], \"Env\": [\"PATH=/opt/bin:/bin\"]}"
   install "$debian/usr/bin/busybox" "$root/bin/"
   chroot "$root" /bin/busybox --install /bin
-  image "$root" prom/alertmanager:latest "$alertmanager"
+  image "$root" prom/alertmanager:latest "{$common, \"Entrypoint\": [\"/bin/alertmanager\"]}"
 
   root=$CACHE/images/prometheus
   install -D --target-directory "$root/bin" "$debian"/usr/bin/{prometheus,promtool}

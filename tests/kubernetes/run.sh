@@ -42,6 +42,7 @@ main() {
   step 'the chart refuses invalid values' invalid_values
   with_history step 'the chart renders with the defaults of 0.4' old_defaults
   step 'all recipes for the alerts render one file' recipes_share_one_file
+  step "no recipe depends on Alertmanager's directory" recipes_search_the_path
   with_history step "the last release's values render the same file" same_config_as_last_release
   step 'the Services ask Argo CD for a server-side apply' server_side_annotation
   step "migrating a live cluster of the community's chart" at solo migration
@@ -100,6 +101,7 @@ live_stack() {
 
 spare_stacks() {
   step 'a new stack' at spare new_stack
+  step 'its launcher finds Alertmanager without a PATH' at spare launcher_without_path
   step "the guides' network policies fit its pods" at spare network_policies
   step 'the guard' at spare guard
   on_nodes step 'the guard, with Helm 3' at spare with_helm_3 guard
@@ -135,7 +137,7 @@ cluster_and_vm() {
 }
 
 more_replicas() {
-  on_nodes step "one replica of the community's chart, without a volume or a shell" at lone one_replica
+  on_nodes step "one replica of the community's chart, without a volume, a shell or /bin/alertmanager" at lone one_replica
   on_nodes step 'it gets our alerts without the operator' at lone alerts_without_operator
   on_nodes step 'it gets our alerts with the operator' at lone alerts_with_operator
   on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas

@@ -139,7 +139,7 @@ spec:
           image: prom/alertmanager
           # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
           # without its key starts that much later. If you add a liveness probe, give it initialDelaySeconds: 70.
-          command: [/opt/hushwire/hushwire, exec, --wait=60, --, /bin/alertmanager]
+          command: [/opt/hushwire/hushwire, exec, --wait=60, --, alertmanager]
           args:
             - --config.file=/etc/alertmanager/alertmanager.yml
             - --storage.path=/alertmanager

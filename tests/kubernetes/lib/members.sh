@@ -37,8 +37,8 @@ everywhere() {
 
 # api POD PATH
 api() {
-  if [[ $site == lone ]]; then
-    # Its image has no wget.
+  if [[ $site == lone || $site == grown ]]; then
+    # Their image has no wget.
     k exec receiver -- wget -T 5 -qO- "http://$(k get "$1" --output 'jsonpath={.status.podIP}'):9093/$2"
   else
     k exec "$1" --container alertmanager -- wget -T 5 -qO- "http://127.0.0.1:9093/$2"

@@ -76,6 +76,11 @@ recipes_share_one_file() {
   done
 }
 
+# steps/replicas.sh starts two of these files with an image whose Alertmanager is outside /bin.
+recipes_search_the_path() {
+  sed -n 's/^ *command: .*, --, //p' config/kubernetes/*.yaml config/pod/kubernetes/*.yaml | sort -u | diff - <(echo 'alertmanager]')
+}
+
 same_config_as_last_release() {
   local old=$OLD_RELEASES/$LAST_RELEASE/config/kubernetes values
   for values in '{}' "$(<"$old/stack-chart.yaml")" 'extraConfig: "[metrics]\nlisten = \":9100\""' \

@@ -1,7 +1,7 @@
 # One replica without a volume gets more, on the node whose kubelet delivers changed files as late as a real one.
 #
-# The namespace lone has the community's chart with an image that has no shell, and a Prometheus for each recipe for the alerts.
-# The namespace grown has the stack.
+# The namespace lone has the community's chart, and a Prometheus for each recipe for the alerts. The namespace grown has the stack.
+# Both use an image without a shell, whose Alertmanager is outside /bin.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 readonly SLOW_NODE=4
@@ -21,7 +21,7 @@ one_replica() {
 }
 
 write_values() {
-  edit values $'replicaCount: 1\npersistence: {enabled: false}\nimage: {repository: prom/alertmanager, tag: distroless}'
+  edit values $'replicaCount: 1\npersistence: {enabled: false}\nimage: {repository: prom/alertmanager, tag: vendor}'
   edit values "${ON_SLOW_NODE/, /$'\n'}"
 }
 
@@ -175,7 +175,7 @@ back_to_one_replica() {
 stack_gets_three_replicas() {
   add_site east 3
   edit values 'prometheus: {enabled: false}'
-  edit_spec "$ON_SLOW_NODE"
+  edit_spec "$ON_SLOW_NODE, image: {tag: vendor}"
   copy_files
   init_replicas 1
   guide block:kubernetes-new-stack

@@ -12,6 +12,13 @@ new_stack() {
   until_true each sees 2
 }
 
+# The image sets no PATH, but containerd adds one.
+launcher_without_path() {
+  local command
+  read -r -a command <<<"$(k get pod "$POD-0" --output 'jsonpath={.spec.containers[0].command[*]}')"
+  k exec "$POD-0" --container alertmanager -- env -u PATH "${command[@]}" --version | grep '^alertmanager, version'
+}
+
 # As on a busy node. Alertmanager's image has a shell, and the launcher is the same binary as the sidecar.
 late_sidecars() {
   local before sidecar='alertmanager.alertmanagerSpec.containers[1]'

@@ -58,8 +58,9 @@ upgrade() {
   until_true everywhere has_silence
   each status_has .configuration.reload_successful || fail '0.4 rejects the files of the new chart'
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
-  # With today's wait and annotation, today's files must then replace no pod.
-  sed s/--wait=5/--wait=60/ "$OLD_RELEASES/0.6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
+  # With today's command and annotation, today's files must then replace no pod.
+  sed 's/--wait=5/--wait=60/; s#/bin/alertmanager#alertmanager#' \
+    "$OLD_RELEASES/0.6/config/kubernetes/kube-prometheus-stack.yaml" >values-of-0.6.yaml
   add_autoscaler_annotation values-of-0.6.yaml
   stack_command_of_0_6 | sed "s#config/kubernetes/kube-prometheus-stack#values-of-0.6#; s#config/kubernetes/#$OLD_RELEASES/0.6/&#g" | run
   rolled_out

@@ -1,5 +1,6 @@
 alertmanager:
   alertmanagerSpec:
+    image: {tag: latest}
     replicas: 1
     routePrefix: /
     podMetadata: {labels: {}}

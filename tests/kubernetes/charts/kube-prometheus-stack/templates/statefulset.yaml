@@ -5,7 +5,7 @@
 {{- define "generated" }}
 {{- $prefix := trimSuffix "/" .routePrefix }}
 name: alertmanager
-image: prom/alertmanager
+image: prom/alertmanager:{{ .image.tag }}
 args:
   - --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml
   - --storage.path=/alertmanager
