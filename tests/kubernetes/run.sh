@@ -24,7 +24,7 @@ done
 main() {
   prepare
   on_nodes step 'the chart cannot be installed before the stack' at spare chart_needs_crds
-  in_background live_stack live
+  in_background live_stack live stored
   in_background spare_stacks spare
   in_background later_sites west east
   in_background more_replicas lone grown
@@ -84,7 +84,7 @@ main() {
   step 'the sites stop sending to all members, and close their APIs' stop_sending_to_all
   step "the second site is removed, and each site's alerts are paged once" remove_site
   step 'meanwhile, one cluster and a VM' join cluster_and_vm
-  step 'meanwhile, a live stack of three replicas' join live_stack
+  step 'meanwhile, stacks that get hushwire while alerts fire' join live_stack
   step 'meanwhile, stacks without a Prometheus' join spare_stacks
   step 'meanwhile, one replica gets more' join more_replicas
   on_nodes step 'no plaintext on the nodes' no_plaintext
@@ -97,6 +97,10 @@ live_stack() {
   step 'it gets hushwire in two rollouts' at live two_rollouts
   step 'no page is lost, and the silence stays' at live stays_encrypted
   step 'it returns to plaintext, and our rule pages for that unless it is silenced' at live way_back
+  on_nodes step 'another stack has one replica with a volume' at stored one_replica_with_volume
+  on_nodes step 'it gets a second replica' at stored second_replica
+  on_nodes step 'it then gets hushwire' at stored sidecars_with_volumes
+  on_nodes step 'no silenced alert pages, and no earlier page repeats' at stored no_earlier_page_repeats
 }
 
 spare_stacks() {

@@ -24,7 +24,7 @@ no_plaintext_so_far() {
 }
 
 no_plaintext() {
-  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare east)"; then
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare stored east)"; then
     fail 'the nodes have seen gossip outside the tunnel'
   fi
 }

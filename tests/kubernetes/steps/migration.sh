@@ -110,6 +110,7 @@ way_back() {
   guide block:kubernetes-uninstall
   fails NotFound k get pod hushwire-test
   until_true each has_members 3
+  clear_site
 }
 
 # migrate NAME SECONDS [STEP]: edits the flag, and types the rollout with a shorter pause for Prometheus.

@@ -41,9 +41,9 @@ pod_without_key() {
 }
 
 persistent_volumes() {
-  [[ $MODE != own ]] || create_volumes
+  [[ $MODE != own ]] || create_volumes 3
   edit values 'prometheus: {enabled: false}'
-  edit_spec 'replicas: 2, storage: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}}'
+  edit_spec "replicas: 2, $STORAGE"
   install_stack
   add_shared_silence
   guide block:kubernetes-keys
@@ -67,22 +67,4 @@ drain_needs_its_option() {
   drain="$(guide_block block:kubernetes-drain | sed s/NODE/node3/) --pod-selector drained --dry-run=server"
   fails 'local storage' run <<<"${drain/--delete-emptydir-data/}"
   run <<<"$drain" | grep "evicting pod $site/$POD-0"
-}
-
-# The test clusters have no storage class.
-create_volumes() {
-  local name
-  for name in first second; do
-    on-node 3 mkdir "/var/lib/$name"
-    k create --filename - <<END
-apiVersion: v1
-kind: PersistentVolume
-metadata: {name: $name}
-spec:
-  capacity: {storage: 1Gi}
-  accessModes: [ReadWriteOnce]
-  local: {path: /var/lib/$name}
-  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [node3]}]}]}}
-END
-  done
 }

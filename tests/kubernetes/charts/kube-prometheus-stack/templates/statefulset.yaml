@@ -9,7 +9,7 @@ image: prom/alertmanager:{{ .image.tag }}
 args:
   - --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml
   - --storage.path=/alertmanager
-  - --cluster.listen-address={{ if gt (int .replicas) 1 }}[$(POD_IP)]:9094{{ end }}
+  - --cluster.listen-address={{ if or (gt (int .replicas) 1) .forceEnableClusterMode }}[$(POD_IP)]:9094{{ end }}
   - --web.listen-address=:9093
   - --web.route-prefix={{ .routePrefix }}
   - --cluster.peer-name=$(POD_NAME)
