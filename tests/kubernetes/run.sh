@@ -144,6 +144,7 @@ more_replicas() {
   on_nodes step "one replica of the community's chart, without a volume, a shell or /bin/alertmanager" at lone one_replica
   on_nodes step 'it gets our alerts without the operator' at lone alerts_without_operator
   on_nodes step 'it gets our alerts with the operator' at lone alerts_with_operator
+  on_nodes step 'a failed wait for a new peer stops the upgrade' at lone failed_wait_stops_upgrade
   on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas
   on_nodes step "hushwire's silences end without a shell" at lone silences_end_without_shell
   on_nodes step 'a replica without a key is paged by both recipes' at lone replica_without_key

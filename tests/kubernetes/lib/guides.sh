@@ -38,6 +38,11 @@ for_site() {
   sed "$edits"
 }
 
+# Replaces the stack's upgrade in the commands on standard input, as the guides say for the community's chart.
+for_community_chart() {
+  sed 's#upgrade monitoring \(.*\)/kube-prometheus-stack#upgrade alertmanager \1/alertmanager#'
+}
+
 # still_waits NAME: expects that the loop of a block does not end on the present pods.
 still_waits() {
   pick "$1" ^until | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"

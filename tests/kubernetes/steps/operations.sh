@@ -25,15 +25,18 @@ deliver_peers() {
 scale_up() {
   peers_silence=$(guide block:kubernetes-silence-members)
   silenced_rules | diff - <(printf 'Hushwire%s\n' MembersMissing PeerDown)
-  init_west 's/ >/ west.example.org:31822&/'
-  update_peers
-  guide block:kubernetes-update-secret
-  wait_for_peer west-2
+  change_replica_keys block:kubernetes-add-replica-keys
   at east wait_for_peer west-2
   edit_spec 'replicas: 3'
-  roll_out
+  guide block:kubernetes-add-replica
   until_true everywhere sees 5
   until_true everywhere has_silence
+}
+
+# change_replica_keys NAME: types a block with the node ports of west and the files of both sites, and updates east.
+change_replica_keys() {
+  guide_block "$1" | sed 's/hushwire-west-\(.\):51820/west.example.org:3182\1/g; s/=west.toml/& --set-file peers.east=east.toml/' | run
+  at east guide block:kubernetes-update-chart-of-sites
 }
 
 # Prints the shipped alerts whose names the silence $peers_silence matches.
@@ -47,12 +50,10 @@ scale_down() {
   edit_spec 'replicas: 2'
   # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
   sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
-  roll_out
+  guide block:kubernetes-remove-replica
   until_true everywhere sees 4
-  rm west/2.private.key
-  guide block:kubernetes-sites-keys
-  update_peers
-  guide block:kubernetes-update-secret
+  change_replica_keys block:kubernetes-remove-replica-keys
+  k get secret hushwire --output json | jq --exit-status '.data | keys == ["0.private.key", "1.private.key"]'
   until_true everywhere status_has '.peers | length == 3'
   end_silences
 }

@@ -93,32 +93,40 @@ is_empty() {
   series "$@" | jq --exit-status 'debug | length == 0'
 }
 
+# The pods never learn of the peer, and then the selector finds no pod. This chart has no guard that would stop the upgrade.
+failed_wait_stops_upgrade() {
+  local before change status
+  before=$(run <<<'helm -n alerting history alertmanager')
+  edit values 'replicaCount: 3'
+  for change in '124 s/timeout 300/timeout 10/' '1 s/hushwire=member/hushwire=none/'; do
+    status=0
+    # The reader's shell continues after an error.
+    { echo 'set +e +o pipefail' && guide_block block:kubernetes-add-replica; } | for_community_chart | sed "${change#* }" | run || status=$?
+    [[ $status == "${change%% *}" ]] || fail "status $status after ${change#* }"
+  done
+  [[ $(run <<<'helm -n alerting history alertmanager') == "$before" ]] || fail 'the release was upgraded'
+}
+
 three_replicas() {
   began=$EPOCHSECONDS
-  prepare_three_replicas alertmanager-0
+  add_keys alertmanager-0
   edit values 'replicaCount: 3'
-  guide block:kubernetes-community-rollout
+  guide_block block:kubernetes-add-replica | for_community_chart | run
   ended=$EPOCHSECONDS
+  note "the commands took $((ended - began)) s"
   has_grown
   count_pages
+  notified | jq --exit-status "map(select(.time >= $began).alertname | select(startswith(\"Hushwire\"))) | debug == []" ||
+    fail 'one of our alerts was paged'
   until_true check_alerts prometheus-plain
   until_true check_alerts prometheus-operated
 }
 
-# prepare_three_replicas POD: takes the steps of "Add a replica" before `replicas` is raised.
-prepare_three_replicas() {
-  local start
+# add_keys POD: begins "Add a replica" at the worst time. The kubelet has just synced the pod, and does so again in 60 to 90 s.
+add_keys() {
   old_pod=$(pod_ids)
-  guide_block block:kubernetes-silence-members | sed 's/PeerDown/&|MemberAlone/' | run
-  # The worst case: the kubelet has just synced the pod, and does so again in 60 to 90 s.
   k annotate pod "$1" synced=now
-  init_replicas 3
-  guide block:kubernetes-update-chart
-  guide block:kubernetes-update-secret
-  start=$SECONDS
-  wait_for_peer "$site-2"
-  note "the pod knew its peers after $((SECONDS - start)) s"
-  guide block:kubernetes-export
+  guide block:kubernetes-add-replica-keys
 }
 
 # The silence was not imported.
@@ -126,10 +134,12 @@ has_grown() {
   are_deleted "$old_pod" || fail 'the first pod was not replaced'
   until_true each sees 3
   each has_silence || fail 'the silence is lost'
+  until_true guide block:kubernetes-check
 }
 
 silences_end_without_shell() {
   guide block:kubernetes-silence-sidecars
+  guide block:kubernetes-silence-members
   end_silences
   each has_only_silences 'of one replica' || fail "the user's silence has ended"
   # With none left, the block does nothing.
@@ -152,9 +162,7 @@ replica_without_key() {
 replica_gets_key() {
   local before
   before=$(pod_ids)
-  init_replicas 4
-  guide block:kubernetes-update-chart
-  guide block:kubernetes-update-secret
+  guide_block block:kubernetes-add-replica-keys | sed 's/ >/ hushwire-west-3:51820&/' | run
   until_true each sees 4
   until_true each has_silence
   [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
@@ -162,11 +170,16 @@ replica_gets_key() {
 }
 
 back_to_one_replica() {
+  guide_block block:kubernetes-silence-members | sed 's/PeerDown/&|MemberAlone/' | run
   guide block:kubernetes-export
   edit values 'replicaCount: 1'
-  guide block:kubernetes-community-rollout
-  until_true each sees 1
+  guide_block block:kubernetes-remove-replica | for_community_chart | sed 's/}=2/}=1/' | run
   guide block:kubernetes-import
+  guide_block block:kubernetes-remove-replica-keys | sed 's#/2.private#/[123].private#; s/ hushwire-west-1:51820//' | run
+  until_true each status_has '.peers == []'
+  until_true guide block:kubernetes-check
+  each sees 1 || fail 'a removed member is still listed'
+  end_silences
   each has_only_silences 'of one replica' || fail 'the silence is lost'
   clear_site
 }
@@ -182,10 +195,9 @@ stack_gets_three_replicas() {
   guide block:kubernetes-rollout
   pick block:kubernetes-check 'wait ' | sed "s#\$# --label $(cluster_label)#" | run
   add_silence "$POD-0" 'of one replica'
-  prepare_three_replicas "$POD-0"
+  add_keys "$POD-0"
   edit_spec 'replicas: 3'
-  guide block:kubernetes-update-stack
-  guide_block block:kubernetes-wait | sed 's/NEW_TEXT/replicas: 3/' | run
+  guide block:kubernetes-add-replica
   has_grown
   clear_site
 }
