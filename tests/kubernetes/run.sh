@@ -142,7 +142,8 @@ cluster_and_vm() {
 
 more_replicas() {
   on_nodes step "one replica of the community's chart, without a volume, a shell or /bin/alertmanager" at lone one_replica
-  on_nodes step 'it gets our alerts without the operator' at lone alerts_without_operator
+  on_nodes step 'it gets our alerts without the operator, and keeps its own' at lone alerts_without_operator
+  on_nodes step 'it gets our alerts with the prometheus chart, and keeps its own' at lone alerts_with_prometheus_chart
   on_nodes step 'it gets our alerts with the operator' at lone alerts_with_operator
   on_nodes step 'a failed wait for a new peer stops the upgrade' at lone failed_wait_stops_upgrade
   on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas

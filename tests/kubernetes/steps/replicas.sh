@@ -6,6 +6,8 @@
 
 readonly SLOW_NODE=4
 readonly ON_SLOW_NODE="nodeSelector: {kubernetes.io/hostname: node$SLOW_NODE}, tolerations: [{key: slow, operator: Exists}]"
+readonly OWN_GROUP='{name: own, rules: [{record: own, expr: up}]}'
+readonly OWN_JOB='{job_name: own, static_configs: [{targets: ["127.0.0.1:9090"]}]}'
 
 one_replica() {
   add_site east 3
@@ -32,13 +34,37 @@ init_replicas() {
 
 alerts_without_operator() {
   guide_block block:kubernetes-rule-file | run
-  guide_block block:kubernetes-scrape | for_site | values_to_json | start_prometheus prometheus-plain hushwire.yml
+  echo "groups: [$OWN_GROUP]" >own.yml
+  {
+    printf 'rule_files:\n  - own.yml\n'
+    guide_block block:kubernetes-rule-entry
+    printf 'scrape_configs:\n  - %s\n' "$OWN_JOB"
+    guide_block block:kubernetes-scrape
+  } | for_site | values_to_json | start_prometheus prometheus-plain own.yml,hushwire.yml
   until_true has_series prometheus-plain hushwire:alertmanager_members
   if check_alerts prometheus-plain; then fail 'the check passes without the metrics'; fi
   edit chart "$(guide_block block:kubernetes-metrics-values)"
   guide block:kubernetes-update-chart
   until_true check_alerts prometheus-plain
   has_no_series prometheus-plain 'ALERTS{alertname="HushwireSidecarsMissing"}' 'up == 0'
+  until_true has_series prometheus-plain 'own{job="own"}'
+}
+
+alerts_with_prometheus_chart() {
+  sed '1,/^groups:/d; s/^/    /' hushwire.yml >groups.yaml
+  guide_block block:kubernetes-scrape | for_site >jobs.yaml
+  guide_block block:kubernetes-prometheus-values | sed "
+    s/# Your own groups.*/- $OWN_GROUP/
+    s/# Your own extra jobs.*/- $OWN_JOB/
+    /# Everything below/r groups.yaml
+    /# The two jobs/r jobs.yaml" >server.yaml
+  run <<<'helm template prometheus-community/prometheus --show-only templates/cm.yaml -f server.yaml' | to_json >server.json
+  jq --raw-output '.data["alerting_rules.yml"]' server.json >alerting_rules.yml
+  jq --raw-output '.data["prometheus.yml"]' server.json | sed s#/etc/config/#/etc/prometheus/# | values_to_json |
+    start_prometheus prometheus-chart alerting_rules.yml
+  until_true check_alerts prometheus-chart
+  until_true has_series prometheus-chart 'own{job="own"}'
+  k delete deployment prometheus-chart
 }
 
 # This Prometheus also fires a new alert every 10 s, and one that is silenced.
@@ -58,7 +84,7 @@ alerts_with_operator() {
   until_true is_paged_since 0
 }
 
-# start_prometheus NAME RULE_FILE: reads its configuration as JSON, and lets it send to each Alertmanager of the site.
+# start_prometheus NAME RULE_FILE[,...]: reads its configuration as JSON, and lets it send to each Alertmanager of the site.
 start_prometheus() {
   jq --arg site "$site" '.global = {scrape_interval: "15s", evaluation_interval: "15s"} | .alerting.alertmanagers = [{
     kubernetes_sd_configs: [{role: "pod", namespaces: {names: [$site]}}],
