@@ -39,6 +39,7 @@ main() {
 
   step 'each Prometheus fires alerts for its own site' fire own
   step 'the checks of the guide pass' until_true checks
+  step 'the runbooks reach status and doctor in a pod' until_true runbook block:runbook-pod-doctor
   step 'the chart refuses invalid values' invalid_values
   with_history step 'the chart renders with the defaults of 0.4' old_defaults
   step 'all recipes for the alerts render one file' recipes_share_one_file
@@ -78,6 +79,7 @@ main() {
   step 'a typo in the ConfigMap' fault break_config
   step 'a missing ConfigMap' fault k delete configmap hushwire
   on_nodes step 'the sidecar is killed' sidecar_killed
+  on_nodes step 'the runbooks show its state and its logs' runbooks
   step 'the plain manifest gets its keys' at solo plain_manifest
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
 

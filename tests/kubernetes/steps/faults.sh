@@ -74,6 +74,17 @@ sidecar_killed() {
     fail 'not only the sidecar was restarted'
 }
 
+# The sidecar has just been killed, so it has a previous log.
+runbooks() {
+  runbook block:runbook-pod-state | grep 'Exit Code: *137'
+  runbook block:runbook-pod-logs | grep .
+}
+
+# runbook NAME
+runbook() {
+  guide_block "$1" | sed "s/POD/$POD-0/" | run
+}
+
 # container POD NAME FIELD
 container() {
   k get "$1" --output "jsonpath={.status.containerStatuses[?(@.name == '$2')].$3}"
