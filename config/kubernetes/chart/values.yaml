@@ -60,6 +60,8 @@ podMonitor:
   enabled: false
   labels: {}
 prometheusRule:
+  # The rules in files/alerts.yml, which also need Alertmanager's own metrics. The critical alert HushwireSidecarsMissing
+  # fires once the chart has been installed for ten minutes without sidecars.
   enabled: false
   labels: {}
 
