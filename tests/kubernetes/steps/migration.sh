@@ -63,7 +63,7 @@ missing_secret() {
 two_rollouts() {
   began=$EPOCHSECONDS
   guide_block block:kubernetes-keys | sed 's/ >/ hushwire-west-2:51820&/' | run
-  guide_part block:kubernetes-install 'secret|install hushwire'
+  guide block:kubernetes-migration-chart
   guide block:kubernetes-silence-sidecars
   set_strict false
   migrate block:kubernetes-migration-listen 40 listen
