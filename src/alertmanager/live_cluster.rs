@@ -26,7 +26,9 @@ use super::systemd::record;
 use crate::config::model::Config;
 use crate::deployment::{Advice, Deployment};
 use crate::health::status::MIGRATION_PAGE;
-use crate::health::warning::{DOCKER_GUIDE, STRICT_COMES_LAST};
+use crate::health::warning::{
+    DOCKER_MIGRATION_PAGE, HAPROXY_PAGE, QUICK_RESTART_PAGE, STRICT_COMES_LAST,
+};
 use crate::overlay::{self, Users};
 use crate::text;
 
@@ -150,14 +152,14 @@ impl Exception {
 
 /// Names the procedure for members that cannot take a rolling restart, and its guide.
 pub(crate) fn quick_restart() -> String {
-    format!("the quick restart; see {MIGRATION_PAGE}")
+    format!("the quick restart; see {QUICK_RESTART_PAGE}")
 }
 
 /// Returns what a rolling restart needs in addition, if the members gossip through proxies.
 pub(crate) fn proxy_advice() -> String {
     format!(
         "During this rolling restart, keep the proxies on the hosts running until the last member has moved; see \
-         \"Behind HAProxy and socat\" in {MIGRATION_PAGE}"
+         \"Behind HAProxy and socat\" in {HAPROXY_PAGE}"
     )
 }
 
@@ -197,7 +199,7 @@ pub(crate) fn next_step(
         Some(match (process.container(), local.exception) {
             (Some((_, id)), _) if is_guess => NextStep::Guess(format!(
                 "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, follow \
-                 {DOCKER_GUIDE} instead"
+                 {DOCKER_MIGRATION_PAGE} instead"
             )),
             (_, Some(exception)) => {
                 NextStep::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT", deployment)))

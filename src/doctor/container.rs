@@ -18,7 +18,7 @@ use crate::container::driver::{SOCKET, client as docker};
 use crate::container::overlay_netns::OverlayNetns;
 use crate::health::state::DaemonState;
 use crate::health::status::InterfaceStatus;
-use crate::health::warning::{DOCKER_GUIDE, Kind};
+use crate::health::warning::{DOCKER_MIGRATION_PAGE, Kind};
 use crate::text::shell;
 
 /// The name that the guide gives to the driver's network.
@@ -72,7 +72,7 @@ fn fix_in_container(interface: &InterfaceStatus, processes: &[Process]) -> Strin
 fn redeploy() -> String {
     format!(
         "put `hushwire exec` into the Compose file, play or script that creates the container, and deploy that \
-         again; see {DOCKER_GUIDE}"
+         again; see {DOCKER_MIGRATION_PAGE}"
     )
 }
 

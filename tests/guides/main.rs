@@ -1,5 +1,6 @@
 //! The guides, manual pages and example files agree with the program, and with each other.
 
+mod citations;
 mod deployment;
 #[path = "../support/guides.rs"]
 mod guides;

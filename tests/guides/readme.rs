@@ -241,7 +241,7 @@ fn links(page: &str) -> Vec<String> {
 }
 
 /// Returns the headings of all levels.
-fn headings(page: &str) -> Vec<String> {
+pub(crate) fn headings(page: &str) -> Vec<String> {
     contents(page, |tag| matches!(tag, Tag::Heading { .. }))
 }
 

@@ -7,7 +7,7 @@
 use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
-use crate::health::warning::DOCKER_GUIDE;
+use crate::health::warning::DOCKER_SETUPS_PAGE;
 use crate::text::{shell, wrap};
 
 /// The name by which a Compose file refers to a volume that was anonymous.
@@ -70,7 +70,7 @@ impl<'a> Additions<'a> {
         if self.command.is_none() && !self.container.has_launcher() {
             text += &wrap::lines(&format!(
                 "Its entrypoint is not Alertmanager itself. To add the launcher there, see \"Your own entrypoint\" \
-                 in {DOCKER_GUIDE}"
+                 in {DOCKER_SETUPS_PAGE}"
             ));
         }
         if let Some(volume) = self.volume {

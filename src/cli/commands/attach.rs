@@ -48,7 +48,8 @@ use crate::text::{shell, wrap};
 /// passes again.
 ///
 /// Members with TLS, on one address, or with a proxy on the gossip port take the
-/// quick restart instead: see /usr/share/doc/hushwire/migration/README.md.
+/// quick restart instead; see
+/// /usr/share/doc/hushwire/migration/quick-restart/README.md.
 ///
 /// For docker:NAME, this installs the launcher, and enables and restarts hushwire,
 /// which then puts its interface into that container at each start. It changes no

@@ -33,7 +33,7 @@ use crate::container::engine::{self, Docker};
 use crate::container::overlay_netns::OverlayNetns;
 use crate::deployment::Deployment;
 use crate::health::status::Status;
-use crate::health::warning::{DOCKER_GUIDE, ROOTLESS_ADVICE};
+use crate::health::warning::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE, ROOTLESS_ADVICE};
 use crate::overlay;
 use crate::process::drift::Drift;
 use crate::process::unit::{Unit, sandbox};
@@ -213,7 +213,7 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     let is_loaded = systemd::is_booted() && systemd::systemctl(&["daemon-reload"]).is_ok();
     let Some(unit) = is_loaded.then(|| Unit::find(path)).flatten() else {
         return Err(refusal(format_args!(
-            "no systemd service runs hushwire with {}. Install the package, or see \"Without attach\" in {DOCKER_GUIDE}",
+            "no systemd service runs hushwire with {}. Install the package, or see \"Without attach\" in {DOCKER_SETUPS_PAGE}",
             path.display()
         )));
     };
@@ -315,7 +315,7 @@ fn refuse_harm(
     if host.config.is_strict() && inside.iter().any(would_be_cut) {
         return Err(refusal(format_args!(
             "container {name} is in a live cluster, and strict would cut it off. Leave strict out of the file until \
-             all members have moved: see \"A live cluster\" in {DOCKER_GUIDE}"
+             all members have moved: see \"Migrate a live cluster\" in {DOCKER_MIGRATION_PAGE}"
         )));
     }
     Ok(())
@@ -527,7 +527,8 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
 fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
-        "For a new cluster: Once all machines are attached, deploy two minutes apart, as in step 3 of \"A new cluster\" in {DOCKER_GUIDE}"
+        "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
+         \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"
     );
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
