@@ -296,8 +296,15 @@ container_files() {
   local backup
   with_project_directory
   succeeds hushwire attach docker:alertmanager
-  deploy <config/docker/compose.yml
+  sed 's/restart: always/restart: unless-stopped/' config/docker/compose.yml | deploy
   is_whole_within 60
+  # The upgrade page's command also helps after a reload.
+  succeeds docker kill --signal HUP alertmanager
+  type_in "$(guide_block block:restart-always)"
+  restart docker
+  until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not come back'
+  is_whole_within 60
+
   type_in 'echo "# An edit in place." >>alertmanager.yml'
   waits_for_offer '✓ it can write its storage'
   has_not_said 'was replaced'
