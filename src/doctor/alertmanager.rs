@@ -375,7 +375,7 @@ impl<'a> LocalAlertmanager<'a> {
         if self.deployment.is_host()
             && let Some(files) = process.filter(Process::is_alertmanager).map(MemberFiles::of)
         {
-            checks.extend(storage::check_attached(&files));
+            checks.extend(storage::check_attached(&files, &recipe.mounts));
             checks.extend(mounted_config::check(&files, &recipe.mounts));
         }
         checks

@@ -14,6 +14,7 @@ use super::finding::Check;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::files::MemberFiles;
 use crate::cause::Cause;
+use crate::container::engine::Mount;
 use crate::sys::accounts;
 use crate::text::shell;
 
@@ -43,8 +44,9 @@ pub(super) fn check_supervised(files: &MemberFiles) -> Option<Check> {
     })
 }
 
-/// Checks a service or a container from its host; `None` if the result is uncertain.
-pub(super) fn check_attached(files: &MemberFiles) -> Option<Check> {
+/// Checks a service or a container from its host; `None` if the result is uncertain. `mounts` are
+/// those of its container, as far as Docker has listed them.
+pub(super) fn check_attached(files: &MemberFiles, mounts: &[Mount]) -> Option<Check> {
     let (member, path) = (files.member, files.storage()?);
     let (root, directory) = (files.open(Path::new("/"))?, files.open(Path::new("."))?);
 
@@ -62,7 +64,7 @@ pub(super) fn check_attached(files: &MemberFiles) -> Option<Check> {
             Ok(()) => return Some(writable(&path)),
             Err(Errno::ROFS) => read_only_fix(member).to_owned(),
             Err(Errno::ACCESS) if is_root => ROOT_FIX.to_owned(),
-            Err(Errno::ACCESS) if is_exact => owner_fix(member, &path)?,
+            Err(Errno::ACCESS) if is_exact => owner_fix(member, &path, mounts)?,
             Err(_) => return None,
         };
     Some(Check::warning(Cause::UnwritableStorage, &shown(&path)).with_fix(fix))
@@ -84,23 +86,25 @@ fn read_only_fix(member: Process) -> &'static str {
     }
 }
 
-fn owner_fix(member: Process, path: &Path) -> Option<String> {
-    let uid = member.uid()?;
-    let chown = format!("chown {uid} {}", shell::quote(member.absolute(path)?));
-    let command = match member.other_container() {
-        // The user has another uid inside.
-        Some(_) if member.is_in_other_userns() => {
-            return Some(format!("on the host, give that volume to the uid {uid}"));
-        }
-        Some((engine, id)) => format!("{engine} exec --user 0 {id:.12} {chown}"),
+fn owner_fix(member: Process, path: &Path, mounts: &[Mount]) -> Option<String> {
+    let (uid, path) = (member.uid()?, member.absolute(path)?);
+    let on_host = match member.other_container() {
+        // Name no path below a mount, where the container could have put a symbolic link.
+        Some(_) => mounts.iter().find(|mount| mount.destination == path).map(|mount| &mount.source),
         None if accounts::DYNAMIC.contains(&uid) => {
             return Some(
                 "with DynamicUser=, the storage must be the unit's StateDirectory=".into(),
             );
         }
-        None => chown,
+        None => Some(&path),
     };
-    Some(format!("make that directory writable for its user, for example:\n    {command}"))
+
+    let fix =
+        format!("make that directory writable for its user, which has the uid {uid} on this host");
+    Some(match on_host {
+        Some(path) => format!("{fix}:\n    chown {uid} {}", shell::quote(path)),
+        None => fix,
+    })
 }
 
 fn shown(path: &Path) -> String {

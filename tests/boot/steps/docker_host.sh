@@ -320,11 +320,10 @@ container_files() {
     has_not_said 'was replaced'
   done
 
-  # Docker creates a missing directory for root. Unlike ours, the stock image has chown.
-  install /bin/busybox "$tree$PROJECT/chown"
-  sed 's#^\( *\)- alertmanager:.*#\1- ./data:/alertmanager\n\1- ./chown:/bin/chown#' config/docker/compose.yml | deploy
+  # Docker creates a missing directory for root.
+  sed 's#- alertmanager:#- ./data:#' config/docker/compose.yml | deploy
   waits_for_offer '! it cannot write its storage, /alertmanager'
-  type_in "$(grep '^ *docker exec' "$work/said")"
+  type_in "$(grep '^ *chown ' "$work/said")"
   waits_for_offer '✓ it can write its storage'
   is_whole_within 60
   succeeds docker stop alertmanager
