@@ -228,7 +228,7 @@ prepare_tls_project() {
   sed -i.old 's/, "9094:9094"//' "$tree$COMPOSE_FILE"
   if ((machine == 3)); then
     start_through_shell
-    type_in "$(guide_block block:quick-restart-script-trial)"
+    type_in "$(guide_block block:docker-script-trial)"
   else
     type_in "$(guide_block block:quick-restart-trial)"
   fi
