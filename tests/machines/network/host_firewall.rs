@@ -164,9 +164,20 @@ mod advice {
         });
         println!("{text}");
         fix(machine, &text);
-        gossip_flows(&Vec::from_iter(tunnels.iter().map(|it| {
+        let pair = Vec::from_iter(tunnels.iter().map(|it| {
             Alertmanager::start_through(it.machine(), &it.launcher(&[]), CONFIGURATION, &[])
-        })));
+        }));
+        gossip_flows(&pair);
+        // Connection tracking lets replies in anyway, so also require new flows in each direction.
+        let gossip = with_port(&overlay(1, family), 9094).parse().expect("an address");
+        lab.machine(2).connect(gossip, seconds(20)).expect("the firewall is still closed");
+        for tunnel in &tunnels {
+            wait_for("a doctor that passes", seconds(60), || {
+                let said = tunnel.said("doctor");
+                (said.contains("✓ UDP gossip reaches") && !said.contains('✗')).then_some(())
+            });
+        }
+        drop(pair);
         drop(tunnels);
         lab
     }
