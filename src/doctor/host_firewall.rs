@@ -28,15 +28,21 @@ pub(super) fn overlay_fix(
         );
     }
 
-    let mut firewalls = local_firewalls(facts, status, direction);
-    let Some(exemption) = address_rule_fix(facts, status, direction) else {
-        return opening.advice(firewalls, "here");
+    // One drop hides the next, so also cover each direction that denies by default.
+    let opposite = if direction == Direction::In { Direction::Out } else { Direction::In };
+    let (mut fix, hidden) = match address_rule_fix(facts, status, direction) {
+        Some(exemption) => (exemption, vec![direction, opposite]),
+        None => (opening.advice(local_firewalls(facts, status, direction), "here"), vec![opposite]),
     };
-    firewalls.retain(|firewall| firewall.denies_by_default);
-    if firewalls.is_empty() {
-        return exemption;
+    for direction in hidden {
+        let mut firewalls = local_firewalls(facts, status, direction);
+        firewalls.retain(|firewall| firewall.denies_by_default);
+        if !firewalls.is_empty() {
+            let advice = Opening { direction, ..opening }.advice(firewalls, "here");
+            fix += &format!("\nIf you have not yet, also {advice}");
+        }
     }
-    format!("{exemption}.\nIf you have not yet, also {}", opening.advice(firewalls, "here"))
+    fix
 }
 
 /// Returns advice for `peers` that answer only over TCP. Either end may drop UDP, and only
