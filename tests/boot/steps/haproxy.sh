@@ -69,6 +69,7 @@ proxy_on_gossip_port() {
 # Only the guide's fix for the script keeps the state.
 loopback_containers() {
   script_waits=true with_proxied_containers 127.0.0.1
+  checks_config_despite_fixed_address
   proxied_containers_move_and_return
   detach_proxied_containers
 }
@@ -230,6 +231,22 @@ proxied_containers_move_and_return() {
   there_and_back block:quick-restart-proxied-containers change_proxied_project restore_proxied_project
 }
 
+# The Docker guide avoids Compose for this, and the run guide comments the address out.
+checks_config_despite_fixed_address() {
+  local override=$tree$PROJECT/compose.override.yml check
+  check=$(guide_block block:run-change-config | sed '/check-config/{s/ &&$//;q}')
+  type_in "! $check"
+  said 'Address already in use'
+
+  type_in "$(guide_block block:docker-run-check-config | sed 's#prom/alertmanager#my-alertmanager#')"
+  said SUCCESS
+
+  sed -i 's/ipv4_address/# &/' "$override"
+  type_in "$check"
+  said SUCCESS
+  sed -i 's/# //' "$override"
+}
+
 # The running container holds the service's fixed address, so the trial cannot use Compose.
 change_proxied_project() {
   delete_gossip_sections
@@ -386,8 +403,14 @@ prepare_proxied_container() {
   install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
   "${old_script:-plain_script}" | install /dev/stdin "$tree$START_SCRIPT"
   write_proxied_project '[- ]'
-  printf '%s\n' 'services: {alertmanager: {networks: {default: {ipv4_address: 172.28.0.2}}}}' \
-    'networks: {default: {ipam: {config: [{subnet: 172.28.0.0/24}]}}}' >"$tree$PROJECT/compose.override.yml"
+  cat >"$tree$PROJECT/compose.override.yml" <<END
+services:
+  alertmanager:
+    networks:
+      default:
+        ipv4_address: 172.28.0.2
+networks: {default: {ipam: {config: [{subnet: 172.28.0.0/24}]}}}
+END
   if [[ $1 != 0.0.0.0 ]]; then
     sed -i "s/0.0.0.0/$1/" "$tree$COMPOSE_FILE"
     sed -i "/^trap /a socat TCP4-LISTEN:9094,bind=172.28.0.2,fork,reuseaddr TCP4:$1:9094 &" "$tree$START_SCRIPT"
