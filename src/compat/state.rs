@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use crate::health::cluster::{Cluster, Machine, Report};
 use crate::health::state::{ClusterState, DaemonState, Fallback, Symptoms};
-use crate::health::status::{PeerStatus, Status};
+use crate::health::status::{
+    ConfigurationStatus, InterfaceStatus, PeerStatus, RELOAD_DELAYED, Refusal, Status,
+};
 use crate::health::warning::{Kind, Outside, Warning};
 
 const STRAY_MEMBER: &str = "in the last minute, Alertmanager has gossiped to a member outside the overlay; \
@@ -71,6 +73,26 @@ impl Report {
     pub(crate) fn symptoms(&self) -> Symptoms {
         let peers = self.peers.iter();
         peers.filter_map(|peer| Some((peer.public_key.clone(), peer.trouble?.into()))).collect()
+    }
+}
+
+impl ConfigurationStatus {
+    /// Returns why the last reload has not taken effect. The daemon sends only a sentence.
+    pub(crate) fn last_refusal(&self) -> Option<Refusal<'_>> {
+        self.refusal.as_deref().map(Refusal::parse)
+    }
+}
+
+impl<'a> Refusal<'a> {
+    pub(crate) fn parse(reason: &'a str) -> Self {
+        if reason.starts_with(RELOAD_DELAYED) { Self::Delayed(reason) } else { Self::Final(reason) }
+    }
+}
+
+impl InterfaceStatus {
+    /// Returns true if the daemon gives this conflict as the reason why the interface is not up.
+    pub(crate) fn is_down_because_of(&self, conflict: &Warning) -> bool {
+        self.detail.ends_with(&format!(": {}", conflict.text))
     }
 }
 

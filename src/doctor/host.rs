@@ -17,8 +17,8 @@ use crate::control::uapi::{ClientError, fetch_preshared_keys};
 use crate::deployment::platform::Platform;
 use crate::deployment::{Advice, Deployment};
 use crate::health::state::DaemonState;
-use crate::health::status::{ConfigurationStatus, InterfaceStatus, RELOAD_DELAYED, Status};
-use crate::health::warning::{Kind, Warning};
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, Refusal, Status};
+use crate::health::warning::Kind;
 use crate::overlay;
 use crate::process::drift::Drift;
 use crate::process::unit::{self, Unit};
@@ -140,12 +140,10 @@ fn check_conflicts(facts: &Facts, status: &DaemonState, recipe: &Recipe) -> Vec<
         warnings.filter(|warning| !matches!(warning.kind, Kind::Outside(_) | Kind::NoSocketList));
 
     let mut checks = Vec::new();
-    for Warning { text, .. } in
-        facts.conflicts.iter().chain(warnings).filter(|it| !recipe.explains(it))
-    {
+    for conflict in facts.conflicts.iter().chain(warnings).filter(|it| !recipe.explains(it)) {
         // Skip a conflict that the interface's check already reports, such as a missing container.
-        if !status.interface.detail.ends_with(&format!(": {text}")) {
-            checks.push(Check::failed_here(Cause::Conflict, text));
+        if !status.interface.is_down_because_of(conflict) {
+            checks.push(Check::failed_here(Cause::Conflict, &conflict.text));
         }
     }
 
@@ -209,11 +207,9 @@ fn check_file(
     let can_load = !recipe.lacks_drop_in();
     if running.problem.is_some() {
         can_load.then(|| Check::failed_here(Cause::RolledBack, ""))
-    } else if let Some(reason) =
-        running.refusal.as_ref().filter(|it| it.starts_with(RELOAD_DELAYED))
-    {
+    } else if let Some(Refusal::Delayed(reason)) = running.last_refusal() {
         let fix = "repair that disk; until then, the old configuration stays in service";
-        Some(Check::diagnosed(Cause::NotReloaded, reason.clone(), fix.to_owned()))
+        Some(Check::diagnosed(Cause::NotReloaded, reason.to_owned(), fix.to_owned()))
     } else if let Some(reason) = &running.refusal {
         can_load.then(|| Check::failed_here(Cause::ReloadRefused, reason))
     } else if let Some(drift) = Drift::detect(status, facts.kept.parent()) {

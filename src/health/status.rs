@@ -123,6 +123,14 @@ pub struct ConfigurationStatus {
     pub loaded: f64,
 }
 
+/// Why a reload has not taken effect, with the daemon's reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal<'a> {
+    /// The daemon applies the reload later by itself.
+    Delayed(&'a str),
+    Final(&'a str),
+}
+
 /// The parent, which keeps the overlay as declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParentStatus {

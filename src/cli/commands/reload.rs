@@ -21,7 +21,7 @@ use crate::config::parser;
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
-use crate::health::status::{RELOAD_DELAYED, Status};
+use crate::health::status::{Refusal, Status};
 use crate::process::unit::{Unit, hooks};
 use crate::text::shell;
 
@@ -122,12 +122,12 @@ pub(super) fn run(
 
     match outcome {
         ReloadOutcome::Done => Ok(writeln!(out, "{name} reloaded")?),
-        ReloadOutcome::Refused(reason) if reason.starts_with(RELOAD_DELAYED) => {
-            Err(Failure::failed(reason))
-        }
-        ReloadOutcome::Refused(reason) => {
-            Err(Failure::failed(format_args!("reload refused, nothing was changed: {reason}")))
-        }
+        ReloadOutcome::Refused(reason) => Err(match Refusal::parse(&reason) {
+            Refusal::Delayed(reason) => Failure::failed(reason),
+            Refusal::Final(reason) => {
+                Failure::failed(format_args!("reload refused, nothing was changed: {reason}"))
+            }
+        }),
     }
 }
 

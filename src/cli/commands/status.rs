@@ -24,7 +24,7 @@ use crate::deployment::Deployment;
 use crate::doctor::kernel::socket_drops_note;
 use crate::doctor::launcher;
 use crate::health::state::{ClusterState, DaemonState, Fallback};
-use crate::health::status::{PeerStatus, RELOAD_DELAYED, Refused, Status};
+use crate::health::status::{PeerStatus, Refusal, Refused, Status};
 use crate::health::warning::{Kind, Outside};
 use crate::process::drift::Drift;
 use crate::text::wrap::{self, duration, flow};
@@ -282,11 +282,12 @@ fn render_interface(status: &Status) -> String {
 fn render_warnings(status: &DaemonState, warnings: &[String]) -> String {
     let mut text = String::new();
     if let Some(running) = &status.configuration {
-        let refusal =
-            running.refusal.as_ref().map(|reason| match reason.starts_with(RELOAD_DELAYED) {
-                true => reason.clone(),
-                false => format!("the last reload was refused, nothing changed: {reason}"),
-            });
+        let refusal = running.last_refusal().map(|refusal| match refusal {
+            Refusal::Delayed(reason) => reason.to_owned(),
+            Refusal::Final(reason) => {
+                format!("the last reload was refused, nothing changed: {reason}")
+            }
+        });
         let problems = [&running.problem, &refusal, &running.unsaved].into_iter().flatten();
         for problem in problems.cloned().chain(status.warning_texts()) {
             text += &warning_row(&problem);
