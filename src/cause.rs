@@ -10,7 +10,7 @@
 
 use std::cmp::Reverse;
 
-use crate::deployment::Advice;
+use crate::deployment::{Advice, NOT_ROOT_FIX};
 
 /// How much a cause explains. Of two causes for the same failure, the higher one is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -598,6 +598,45 @@ causes! {
     ReplacedConfiguration = "replaced_configuration", Identified, "Container" {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
         fix: "restart its container, one member at a time and two minutes apart; a reload is not enough",
+    }
+
+    // Special cases of the causes above, which `doctor` must tell apart to say what explains what.
+    NoDropIn = "no_drop_in", Identified, "Container", AddLauncher {
+        message: "{detail}",
+        fix: "`hushwire attach docker:NAME` installs it",
+    }
+    NoContainer = "no_container", Identified, "Configuration", EditFile {
+        message: "{detail}",
+        fix: "`hushwire check` warns of such conflicts before a start or reload",
+    }
+    ReloadDelayed = "reload_delayed", Identified, "Configuration" {
+        message: "{detail}",
+        fix: "repair that disk; until then, the old configuration stays in service",
+    }
+    NotRoot = "not_root", Process, "No right to change the network" {
+        message: "the tunnel cannot start, because `hushwire run` is not root",
+        fix: "{NOT_ROOT_FIX}",
+    }
+    AwaitingTunnel = "awaiting_tunnel", Identified, "Running alone", StartTunnel {
+        message: "it runs alone, with its gossip port closed",
+        fix: "its log has the reason",
+    }
+    NotMigrated = "not_migrated", Identified, "Member outside the overlay", AddLauncher {
+        message: "{detail}",
+        fix: "on {machine}, run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container",
+    }
+    FirstDeploy = "first_deploy", Identified, "Migration" {
+        message: "{detail}",
+        fix: "once all members have had the first deploy, take the next step",
+    }
+    ProxiedFirstDeploy = "proxied_first_deploy", Identified, "Migration" {
+        message: "{detail}",
+        fix: "once all members have had the first deploy, take the next step",
+    }
+    // A sidecar sees only the open port, and not the launcher's options.
+    OpenForFirstDeploy = "open_for_first_deploy", Identified, "Open port" {
+        message: "{detail}",
+        fix: "once all members have had the first deploy, take the next step",
     }
 }
 

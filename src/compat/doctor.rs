@@ -4,10 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use super::config::Config;
-use crate::config::Errors;
+use crate::config::{DEFAULT_PATH, Errors};
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
-use crate::doctor::{Daemon, Finding, facts, find_conflicts, run_checks};
+use crate::doctor::facts::{self, Daemon};
+use crate::doctor::{Finding, check, find_conflicts};
 use crate::health::cluster::Cluster;
 use crate::health::state::DaemonState;
 use crate::health::status::Status;
@@ -50,23 +51,23 @@ pub fn conflicts(config: &Config, running: Option<&Status>) -> Vec<String> {
 }
 
 pub fn examine(facts: &Facts) -> Vec<Finding> {
-    let running = facts.status.as_ref().ok().map(|status| {
+    let daemon = facts.status.as_ref().map_err(copy_error).map(|status| {
         let mut state = DaemonState::from(status.clone());
         state.warnings.retain(|warning| !facts.conflicts.contains(&warning.text));
         Daemon { state, cluster: facts.cluster.clone().map(Into::into), cluster_error: None }
     });
     let current = facts::Facts {
         interface: facts.interface.clone(),
-        status: facts.status.as_ref().cloned().map_err(copy_error),
-        cluster: facts.cluster.clone(),
+        path: facts.config.as_ref().map_or(DEFAULT_PATH.into(), |config| config.path.clone()),
+        daemon,
         errors: facts.errors.clone(),
         config: facts.config.as_ref().map(Config::to_current),
         public_key: facts.public_key.clone(),
         conflicts: facts.conflicts.iter().map(Warning::other).collect(),
-        kept: facts.kept.clone(),
+        last_good_path: facts.kept.clone(),
         deployment: Deployment::Unknown,
     };
-    run_checks(&current, running.as_ref(), None).into_iter().map(Finding::from).collect()
+    check(&current, None).into_iter().map(|entry| entry.finding).collect()
 }
 
 /// Returns an error of the same kind and text. An I/O error cannot be cloned.

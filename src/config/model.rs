@@ -109,6 +109,11 @@ impl Config {
         ))
     }
 
+    /// Returns true if the file has the name that commands use without `--config`.
+    pub(crate) fn has_default_name(&self) -> bool {
+        self.path.file_name().is_some_and(|name| name == "hushwire.toml")
+    }
+
     /// Returns true if `strict` is on, for any user.
     pub(crate) fn is_strict(&self) -> bool {
         self.strict != Strict::Off

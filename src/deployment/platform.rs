@@ -12,12 +12,13 @@ pub(crate) fn is_in_container() -> bool {
 }
 
 /// The kind of machine that this process runs on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Platform {
     /// LXC, as under Proxmox, LXD or Incus.
     Lxc,
     Nspawn,
     /// A host, a virtual machine, or an application container such as Docker's.
+    #[default]
     Other,
 }
 
@@ -58,9 +59,8 @@ impl Platform {
         }
     }
 
-    /// Returns how to get `CAP_NET_ADMIN`.
-    pub(crate) fn net_admin_fix(self) -> String {
-        let is_root = rustix::process::geteuid().is_root();
+    /// Returns how to get `CAP_NET_ADMIN`. `is_root` says that the process runs as root already.
+    pub(crate) fn net_admin_fix(self, is_root: bool) -> String {
         let (as_root, or_as_root) =
             if is_root { ("", "") } else { ("run as root, and ", "run as root, or ") };
         match self {

@@ -1,57 +1,34 @@
 //! The checks of `hushwire doctor`, which finds out why gossip fails. They change nothing, and take
 //! a few seconds.
 //!
-//! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need
-//! active probes or another process. Each check states its observation, and names a cause only if
-//! there is evidence for it. A check that could not run is never reported as passed.
+//! ```text
+//!   machine ──> observe ──> facts ──> judge ──> findings
+//! ```
 //!
-//! A cause is found before its symptoms: `recipe` and `cluster_view` tell the later checks what is
-//! explained already.
+//! [`observe`] reads the machine, [`facts`] holds what it has seen as plain data, and [`judge`]
+//! turns that into checks. The last two do no I/O, which tests/structure/architecture.rs checks. To
+//! add a check, add a field to the facts, a probe that sets it, and a rule with its test.
+//!
+//! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need
+//! active probes or another process.
 
-mod address_rule;
-mod alertmanager;
-mod clocks;
-mod cluster_view;
-mod conflicts;
-mod container;
-mod dns;
-mod endpoints;
 pub(crate) mod facts;
 mod finding;
-mod firewall_tools;
-mod first_deploy;
-mod gather;
-mod host;
-mod host_firewall;
-pub(crate) mod kernel;
-mod latency;
-pub(crate) mod launcher;
-mod likely;
-mod missing_members;
-mod mounted_config;
-mod other_ports;
-mod paging;
-mod peers;
-mod ping;
-mod recipe;
-mod redirect;
-mod settle;
-mod storage;
-mod stray;
-pub(crate) mod supervised;
-mod timers;
-mod udp_gossip;
-mod volumes_from;
+mod judge;
+mod observe;
 
-use std::{io, thread};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
-pub(crate) use conflicts::find_conflicts;
-pub(crate) use finding::{Check, Entry, Verdict};
+pub(crate) use finding::{Entry, Verdict};
 pub use finding::{Finding, Outcome};
-pub(crate) use gather::Sources;
-pub use host::missing_forwarding;
-pub(crate) use host::sysctl_fix;
-pub(crate) use settle::Daemon;
+pub(crate) use judge::host::sysctl_fix;
+pub(crate) use judge::launcher::GENERAL_FIX as GENERAL_LAUNCHER_FIX;
+pub(crate) use judge::supervisor::NOT_STARTED;
+pub(crate) use observe::conflicts::find_conflicts;
+pub(crate) use observe::gather::Sources;
+pub use observe::host::missing_forwarding;
 
 // Paths of version 0.3.
 #[doc(hidden)]
@@ -61,7 +38,6 @@ pub use crate::{
     health::correlate::diagnose as causes,
 };
 
-use crate::alertmanager::observe::run_process::RunProcess;
 use crate::cause::Cause;
 use crate::config::model::Keys;
 use crate::container::overlay_netns::OverlayNetns;
@@ -69,229 +45,90 @@ use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
-use crate::health::status::{PeerStatus, Status};
-use crate::sys::parallel::{self, join};
-use alertmanager::LocalAlertmanager;
-use cluster_view::ClusterView;
-use finding::Subject;
-use gather::Gathered;
-use kernel::DropCounters;
-use peers::PeerResult;
-use recipe::Recipe;
+use crate::health::status::Status;
+
+/// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its
+/// start before that.
+const JOIN_TIME: Duration = Duration::from_secs(2);
 
 #[doc(hidden)]
 pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
 }
 
-/// Gathers the facts, and runs all checks.
+/// Runs all checks, and once more after a wait if a starting Alertmanager would explain all
+/// failures.
 ///
 /// # Errors
 /// This user may not query the running hushwire.
 pub(crate) fn run(sources: &Sources<'_>) -> Result<Vec<Entry>, ClientError> {
-    let (_, checks) = settle::allow_for_join(|| {
-        let Gathered { facts, daemon, keys } = sources.gather()?;
-        let path = facts.config.as_ref().map_or(sources.path, |config| &config.path);
-        let check = || run_checks(&facts, daemon.as_ref(), keys.as_ref());
-
-        let checks = if facts.deployment.is_run()
-            && let Some(run) = RunProcess::find(path)
-        {
-            supervised::adapt(check(), run, path, &facts)
-        } else if facts.deployment.is_host()
-            && daemon.is_none()
-            && let Some((problem, fix)) = supervised::in_container(path)
-        {
-            vec![Check::diagnosed(Cause::NotRunning, problem.to_owned(), fix)]
-        } else {
-            check()
-        };
-        Ok((facts, checks))
-    })?;
-
-    let entry = |check: Check| Entry { verdict: check.verdict, finding: check.into() };
-    Ok(checks.into_iter().map(entry).collect())
-}
-
-/// Checks this machine, its peers and its Alertmanager. `keys` are those in the files of
-/// `facts.config`.
-///
-/// `running` is the daemon's full state, of which `facts.status` and `facts.cluster` are subsets.
-pub(crate) fn run_checks(
-    facts: &facts::Facts,
-    running: Option<&Daemon>,
-    keys: Option<&Keys>,
-) -> Vec<Check> {
-    let Some(running @ Daemon { state: status, .. }) = running else {
-        return check_stopped(facts);
-    };
-
-    let deployment = &facts.deployment;
-    let netns = OverlayNetns::of(status, facts.config.as_ref());
-    thread::scope(|scope| {
-        let alertmanager = scope.spawn(|| {
-            let local = LocalAlertmanager::inspect(facts, status, &netns);
-            let view = local.iter().flatten().next().map(LocalAlertmanager::view);
-            (local, stray::find(facts, status, &netns, view.unwrap_or_default()))
-        });
-
-        let counters = DropCounters::read(status);
-        let of_system = host::check_system(facts, status);
-        let mut view = ClusterView::new(facts, running);
-        let mut results = peers::check_all(facts, status, &netns, &view);
-        for result in &results {
-            result.report_to(&mut view);
-        }
-        let drops = check_kernel(status, deployment, &counters, &mut view, &mut results);
-
-        let (local, mut strays) = join(alertmanager);
-        let is_first_deploy = local.iter().flatten().any(LocalAlertmanager::may_be_first_deploy);
-        let launch = if local.is_none() { alertmanager::check_launch(deployment) } else { None };
-        let is_missing = !status.interface.attached
-            || launch.as_ref().is_some_and(alertmanager::is_alone)
-            || local.iter().flatten().any(LocalAlertmanager::is_missing);
-        let recipe = Recipe::inspect(facts, is_missing);
-
-        let mut checks = host::check_running(facts, status, keys, &recipe);
-        checks.extend(of_system);
-        if let Some(error) = &running.cluster_error {
-            checks
-                .push(Check::skipped(format!("the other machines' reports not checked: {error}")));
-        }
-        checks.extend(drops);
-
-        let mut diagnoses = view.checks(facts, status);
-        checks.extend(take_own(&mut diagnoses, &checks));
-        checks.extend(recipe.check_of_service());
-        checks.extend(by_peer(facts, diagnoses, &results, &view));
-
-        // Only a peer without a failure can be expected in the cluster.
-        results.retain(|result| result.is_healthy() && !view.has_diagnosis(result.peer));
-        let other_ports = other_ports::check(facts, &netns, &results);
-        results.retain(|result| facts.gossips_with(result.peer));
-
-        let mut of_alertmanager = match local {
-            Some(Ok(local)) => local.check(facts, &netns, &results, &mut strays, &recipe),
-            Some(Err(error)) => vec![not_entered(&error)],
-            None => check_without_member(status, &netns, launch, &recipe),
-        };
-        of_alertmanager.extend(container::check_detached(facts, status, recipe.unpublish()));
-        of_alertmanager.extend(strays.iter().map(|stray| stray::failure(facts, &netns, stray)));
-        of_alertmanager.extend(recipe.checks_of_containers());
-
-        checks.extend(of_alertmanager.into_iter().map(|check| check.about(Subject::Alertmanager)));
-        checks.extend(other_ports);
-        checks.iter_mut().for_each(|check| check.advise(deployment));
-        if is_first_deploy {
-            first_deploy::excuse_others(&mut checks, status, false);
-        }
-        checks
-    })
-}
-
-/// Checks a machine on which hushwire does not answer.
-fn check_stopped(facts: &facts::Facts) -> Vec<Check> {
-    let launch = alertmanager::check_launch(&facts.deployment);
-    let recipe = Recipe::inspect(facts, launch.as_ref().is_some_and(alertmanager::is_alone));
-
-    let mut checks = match &facts.status {
-        Err(error) => host::check_stopped(facts, error, &recipe),
-        Ok(_) => Vec::new(),
-    };
-    checks.extend(recipe.check_of_service());
-
-    let launch = unexplained_launch(launch, &recipe);
-    let of_alertmanager = launch.into_iter().chain(recipe.checks_of_containers());
-    checks.extend(of_alertmanager.map(|check| check.about(Subject::Alertmanager)));
-    checks.iter_mut().for_each(|check| check.advise(&facts.deployment));
-    checks
-}
-
-/// Returns the launcher's failure, unless a mistake in the container setup already explains why
-/// Alertmanager runs alone.
-fn unexplained_launch(launch: Option<Check>, recipe: &Recipe) -> Option<Check> {
-    match launch? {
-        alone if alertmanager::is_alone(&alone) => recipe.unless_explained(|| alone),
-        migration => Some(migration),
+    let pass = || sources.gather().map(|(facts, keys)| check(&facts, keys.as_ref()));
+    let first = pass()?;
+    if !may_be_joining(&failures(&first)) {
+        return Ok(first);
     }
+
+    thread::sleep(JOIN_TIME);
+    let second = pass()?;
+    // Use the second pass only if it has fewer failures. A firewall that rate-limits new
+    // connections may have rejected its probes.
+    Ok(if failures(&second).len() < failures(&first).len() { second } else { first })
 }
 
-/// Returns the checks of a machine on which no Alertmanager can be expected to work.
-fn check_without_member(
+/// Observes and judges once. `keys` are those in the files of `facts.config`.
+pub(crate) fn check(facts: &facts::Facts, keys: Option<&Keys>) -> Vec<Entry> {
+    judge::judge(facts, &observe::observe(facts, keys))
+}
+
+/// Returns how this machine's Alertmanager gets the launcher; `None` if nothing is known beyond
+/// [`GENERAL_LAUNCHER_FIX`].
+pub(crate) fn launcher_fix(
+    deployment: &Deployment,
     status: &Status,
     netns: &OverlayNetns,
-    launch: Option<Check>,
-    recipe: &Recipe,
-) -> Vec<Check> {
-    let mut checks = Vec::from_iter(unexplained_launch(launch, recipe));
-    // Report it if the namespace cannot be entered, because the checks of routes, other gossip
-    // ports and stray members are then skipped silently.
-    if status.interface.attached
-        && let Err(error) = netns.inside(|| ())
-    {
-        checks.push(not_entered(&error));
-    }
-    checks
+) -> Option<String> {
+    let starter = observe::starter::find(deployment, &status.interface, netns);
+    judge::launcher::specific_fix(deployment, &starter)
 }
 
-fn not_entered(error: &io::Error) -> Check {
-    Check::skipped(format!("not checked: {}", OverlayNetns::explain(error)))
+/// Returns a note if the kernel has ever dropped datagrams at hushwire's sockets.
+pub(crate) fn socket_drops_note(status: &Status) -> Option<String> {
+    judge::peers::socket_drops_note(status, observe::kernel::socket_drops(status))
 }
 
-/// Removes this machine's entries from `diagnoses`, and returns those whose cause is not already in
-/// `checks`.
-fn take_own(diagnoses: &mut Vec<Check>, checks: &[Check]) -> Vec<Check> {
-    diagnoses
-        .extract_if(.., |diagnosis| diagnosis.subject == Subject::ThisMachine)
-        .filter(|diagnosis| checks.iter().all(|check| check.cause() != diagnosis.cause()))
-        .collect()
+/// Returns the problem and its fix if a command was typed on the host, although `hushwire run` uses
+/// this file in a container.
+pub(crate) fn describe_run_container(config: &Path) -> Option<String> {
+    let container = observe::host::run_container(config)?;
+    Some(format!("{}; {}", judge::host::RUNS_IN_CONTAINER, judge::host::exec_fix(&container)))
 }
 
-/// Returns the results and diagnoses of the other machines, grouped by their subject.
-fn by_peer(
-    facts: &facts::Facts,
-    mut diagnoses: Vec<Check>,
-    results: &[PeerResult<'_>],
-    view: &ClusterView,
-) -> Vec<Check> {
-    let mut checks = Vec::new();
-    for result in results {
-        let subject = Subject::Peer(result.peer.label().to_owned());
-        let about_peer = |check: Check| check.about(subject.clone());
-        checks.extend(result.checks().map(about_peer));
-        checks.extend(diagnoses.extract_if(.., |diagnosis| diagnosis.subject == subject));
-        checks.extend(result.checks_of_fallback().map(about_peer));
-        let is_healthy = result.is_healthy() && !view.has_diagnosis(result.peer);
-        checks.extend(clocks::check(facts, view, result.peer, is_healthy).map(about_peer));
-    }
-
-    // The remaining diagnoses are about the paths between other machines.
-    checks.extend(diagnoses);
-    checks
+fn failures(entries: &[Entry]) -> Vec<Cause> {
+    let failed = entries.iter().filter(|entry| entry.finding.result == Outcome::Failed);
+    failed.filter_map(|entry| entry.verdict.cause()).collect()
 }
 
-/// Returns failures for packet drops on this machine that explain a peer's silence or packet loss.
-/// That peer is then no longer blamed.
-fn check_kernel(
-    status: &Status,
-    deployment: &Deployment,
-    counters: &DropCounters,
-    view: &mut ClusterView,
-    results: &mut [PeerResult<'_>],
-) -> Vec<Check> {
-    let is_affected = |it: &&mut PeerResult<'_>| it.has_loss() || view.is_silent_only_here(it.peer);
-    let mut affected: Vec<_> = results.iter_mut().filter(is_affected).collect();
-    let peers: Vec<&PeerStatus> = affected.iter().map(|it| it.peer).collect();
+fn may_be_joining(failures: &[Cause]) -> bool {
+    // `ContainerSetup` can be transient too, because a container's definition is blamed only while
+    // its member is missing.
+    let is_transient = |cause: &Cause| {
+        matches!(
+            cause,
+            Cause::NoAlertmanager | Cause::MissingMember | Cause::NotAPeer | Cause::ContainerSetup
+        )
+    };
+    failures.iter().any(is_transient)
+        && failures.iter().all(|cause| is_transient(cause) || *cause == Cause::VolumesFrom)
+}
 
-    let drops = counters.explain(status, &peers, deployment);
-    if drops.is_empty() {
-        let note = kernel::socket_drops_note(status);
-        return Vec::from_iter(note.map(Check::note));
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    for result in &mut affected {
-        result.is_dropped_here = true;
-        view.drop_symptoms(result.peer);
+    #[test]
+    fn only_failures_that_a_start_explains_cause_a_wait() {
+        assert!(may_be_joining(&[Cause::NoAlertmanager, Cause::MissingMember, Cause::NotAPeer]));
+        assert!(!may_be_joining(&[Cause::NoAlertmanager, Cause::OpenPort]));
+        assert!(!may_be_joining(&[]));
     }
-    drops
 }

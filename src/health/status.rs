@@ -99,6 +99,13 @@ pub struct InterfaceStatus {
     pub detail: String,
 }
 
+impl InterfaceStatus {
+    /// Returns the UDP port in use.
+    pub(crate) fn udp_port(&self) -> u16 {
+        self.other_port.unwrap_or(self.listen_port)
+    }
+}
+
 /// The configuration of a running hushwire.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ConfigurationStatus {

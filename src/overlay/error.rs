@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use ipnet::IpNet;
+use rustix::process::geteuid;
 
 use crate::deployment::platform::Platform;
 use crate::sys::tun::{self, Owner};
@@ -17,7 +18,7 @@ pub enum Error {
     /// `CAP_NET_ADMIN` is missing.
     #[error(
         "interface {interface}: cannot {action} without CAP_NET_ADMIN: {}",
-        Platform::detect().net_admin_fix()
+        Platform::detect().net_admin_fix(geteuid().is_root())
     )]
     NotPermitted { interface: String, action: String },
     /// Another process holds the TUN.
@@ -118,7 +119,7 @@ fn describe_firewall_error(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::EPERM) => format!(
             "cannot change the firewall table without CAP_NET_ADMIN: {}",
-            Platform::detect().net_admin_fix()
+            Platform::detect().net_admin_fix(geteuid().is_root())
         ),
         // The kernel lacks NETLINK_GET_STRICT_CHK (Linux 4.20), the newest feature for which
         // hushwire has no fallback.

@@ -12,7 +12,7 @@ use crate::process::parent::LastKnownGood;
 /// A change of the file that the running hushwire has not loaded.
 pub(crate) struct Drift {
     /// The running peers that the file no longer has, joined for a message.
-    revoked: String,
+    pub(crate) revoked: String,
 }
 
 impl Drift {
@@ -51,13 +51,10 @@ impl Drift {
         Some(Self { revoked: revoked.join(" and ") })
     }
 
-    pub(crate) fn context(&self) -> Context<'_> {
-        Context { detail: &self.revoked, ..Context::default() }
-    }
-
     /// Returns the message and the fix on one line.
     pub(crate) fn warning(&self) -> String {
-        let (cause, context) = (Cause::NotReloaded, self.context());
+        let cause = Cause::NotReloaded;
+        let context = Context { detail: &self.revoked, ..Context::default() };
         format!("{}; {}", cause.message(context), cause.fix(context))
     }
 }

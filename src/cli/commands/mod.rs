@@ -46,7 +46,7 @@ use crate::cli::{DEFAULT_CONFIG, Running};
 use crate::config::{self, Errors};
 use crate::control::uapi::ClientError;
 use crate::deployment::{Advice, Deployment, Machine};
-use crate::doctor::supervised;
+use crate::doctor::{NOT_STARTED, describe_run_container};
 use crate::process::unit::{self, Unit};
 use crate::process::{self, LastKnownGood, ServiceEnvironment};
 use crate::sys::journal;
@@ -250,9 +250,9 @@ fn unanswered(error: ClientError, running: &Running, deployment: &Deployment) ->
         return Failure::failed(text);
     }
     if matches!(error, ClientError::NotRunning { .. })
-        && let Some((problem, fix)) = supervised::in_container(running.file.path())
+        && let Some(text) = describe_run_container(running.file.path())
     {
-        return Failure::failed(format_args!("{problem}; {fix}"));
+        return Failure::failed(text);
     }
 
     let error = error.with_start(|| start_command(running.file.path()));
@@ -268,7 +268,7 @@ fn describe_stopped(error: &ClientError, deployment: &Deployment) -> Option<Stri
     let ClientError::NotRunning { interface, .. } = error else { return None };
     let log_has_reason = Advice::StartTunnel.words(deployment, Machine::This)?;
     let problem = match deployment.is_run() {
-        true => supervised::NOT_STARTED.to_owned(),
+        true => NOT_STARTED.to_owned(),
         false => format!("no hushwire runs for interface {interface}"),
     };
     Some(format!("{problem}; `hushwire doctor` or {log_has_reason}"))

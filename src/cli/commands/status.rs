@@ -21,8 +21,7 @@ use crate::config::parser;
 use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::deployment::Deployment;
-use crate::doctor::kernel::socket_drops_note;
-use crate::doctor::launcher;
+use crate::doctor::{GENERAL_LAUNCHER_FIX, launcher_fix, socket_drops_note};
 use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Refusal, Refused, Status};
 use crate::health::warning::{Kind, Outside};
@@ -222,8 +221,8 @@ fn outside_fix(status: &Status, deployment: &Deployment) -> Option<String> {
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = OverlayNetns::of(status, config.as_ref());
 
-    let fix = || launcher::fix(deployment, &status.interface, &netns);
-    let or_general = || fix().unwrap_or_else(|| launcher::GENERAL_FIX.to_owned());
+    let fix = || launcher_fix(deployment, status, &netns);
+    let or_general = || fix().unwrap_or_else(|| GENERAL_LAUNCHER_FIX.to_owned());
     // Skip the advice about a live cluster while no container has the interface, because that
     // cluster may belong to another team.
     let config = config.filter(|_| status.interface.attached);

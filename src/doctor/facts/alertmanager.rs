@@ -1,0 +1,312 @@
+//! The observations of this machine's Alertmanager, and of the members outside the overlay.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::host::ContainerId;
+use crate::alertmanager::flags::{Flags, Migration};
+use crate::alertmanager::live_cluster::NextStep;
+use crate::alertmanager::memberlist::Alive;
+use crate::alertmanager::observe::api::Labels;
+use crate::config::model::Config;
+use crate::overlay::Users;
+
+/// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
+pub(crate) const DEFAULT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(crate) struct Alertmanager {
+    /// `None` if no member can be expected to work: without the overlay interface, for a bare
+    /// device, or if the configuration says that this machine has none.
+    pub(crate) member: Option<Member>,
+    /// Why the namespace of the interface cannot be entered.
+    pub(crate) not_entered: Option<&'static str>,
+    /// Set if the launcher has not put Alertmanager on the overlay.
+    pub(crate) launch: Option<Launch>,
+    pub(crate) strays: Vec<Stray>,
+    pub(crate) strict: Strict,
+    /// The IDs of the containers that gossip without the launcher, while none has the interface.
+    pub(crate) other_containers: Vec<String>,
+}
+
+/// What the launcher has done instead of starting Alertmanager on the overlay.
+pub(crate) enum Launch {
+    /// It has refused a step of a migration, in these words.
+    Refused {
+        message: String,
+        fix: String,
+    },
+    Migrating(Migration),
+    /// It has closed the gossip port. The fix is known if no launcher will restart Alertmanager.
+    Alone {
+        fix: Option<String>,
+    },
+}
+
+/// The Alertmanager that must gossip on this machine's overlay address.
+pub(crate) struct Member {
+    /// The address on which it must listen.
+    pub(crate) own: SocketAddr,
+    pub(crate) state: State,
+    /// The address of its gossip socket, if that accepts connections to `own`.
+    pub(crate) bound: Option<SocketAddr>,
+    /// The sockets on a gossip port that other machines can reach outside the overlay.
+    pub(crate) open_ports: Vec<OpenPort>,
+    pub(crate) flags: Option<Flags>,
+    /// Its cluster label, as far as that is known.
+    pub(crate) label: String,
+    /// The members that it lists; `None` if neither its API nor its gossip port has sent them.
+    pub(crate) listed: Option<Alive>,
+    /// The gossip address that it advertises to the other members.
+    pub(crate) advertised: Option<SocketAddr>,
+    pub(crate) starter: Starter,
+}
+
+pub(crate) enum State {
+    /// Another program has the gossip port.
+    PortHeld {
+        message: String,
+        fix: String,
+    },
+    /// Nothing listens on the overlay address. There is a next step if the cluster is live.
+    Absent(Option<NextStep>),
+    /// The kernel accepts connections, but the process responds to none.
+    Hung,
+    Listening(Box<Listening>),
+}
+
+pub(crate) struct OpenPort {
+    pub(crate) address: SocketAddr,
+    /// The name of its process, if that is visible.
+    pub(crate) program: Option<String>,
+    /// True if no interface has its address any more.
+    pub(crate) is_outdated: bool,
+    /// True for an Alertmanager whose gossip `strict` blocks.
+    pub(crate) is_cut_off: bool,
+}
+
+/// What starts Alertmanager, which decides how it gets the launcher.
+#[derive(Default)]
+pub(crate) enum Starter {
+    #[default]
+    Unknown,
+    /// A systemd unit or a wrapper, with the advice that `attach` has for it.
+    Known(String),
+    /// A container on this host.
+    Container(ContainerStart),
+}
+
+pub(crate) enum ContainerStart {
+    /// A wrapper has dropped the launcher's flags. The text is the launcher's advice.
+    Wrapped(String),
+    WithoutLauncher {
+        /// The argument with which `attach` prints the lines; `None` for the network driver.
+        attach_target: Option<String>,
+    },
+    WithLauncher(ContainerId),
+    /// No Alertmanager runs in it.
+    Empty,
+}
+
+/// The details of a member that listens on the overlay.
+pub(crate) struct Listening {
+    /// `None` if its flags are unknown, or it is another program than Alertmanager.
+    pub(crate) timers: Option<Timers>,
+    /// The time since it started; `None` if its process is hidden.
+    pub(crate) age: Option<Duration>,
+    /// An error completes the sentence "its API …".
+    pub(crate) api: Result<Api, String>,
+    /// True if its container's copy of the launcher differs from this binary.
+    pub(crate) has_other_launcher: bool,
+    pub(crate) files: Files,
+}
+
+pub(crate) struct Timers {
+    pub(crate) flags: Flags,
+    /// True if the launcher has added the timers that the operator did not set.
+    pub(crate) are_from_launcher: bool,
+    /// The size of its state in bytes; 0 if that cannot be measured.
+    pub(crate) state_size: u64,
+}
+
+/// The responses of Alertmanager's API.
+pub(crate) struct Api {
+    pub(crate) version: String,
+    /// The loaded configuration as YAML.
+    pub(crate) configuration: String,
+    pub(crate) metrics: Result<Metrics, String>,
+    /// The labels of the firing alerts.
+    pub(crate) alerts: Result<Vec<Labels>, String>,
+}
+
+#[derive(Default)]
+pub(crate) struct Metrics {
+    /// The addresses that it keeps redialling.
+    pub(crate) failed_peers: usize,
+    /// The failed notification requests, for each integration that has any.
+    pub(crate) failed_requests: BTreeMap<String, f64>,
+}
+
+/// Alertmanager's own files.
+#[derive(Default)]
+pub(crate) struct Files {
+    /// `None` if it does not exist yet, or the result is uncertain.
+    pub(crate) storage: Option<Storage>,
+    /// The path of its configuration, if that is a mounted file which the host has replaced.
+    pub(crate) replaced_configuration: Option<PathBuf>,
+}
+
+pub(crate) struct Storage {
+    pub(crate) path: PathBuf,
+    pub(crate) access: Access,
+}
+
+/// Whether Alertmanager can create files in its storage.
+pub(crate) enum Access {
+    Writable,
+    /// This process may not assume Alertmanager's user.
+    Unknown,
+    ReadOnly {
+        is_in_container: bool,
+    },
+    /// It runs as root, without the capability for other users' files.
+    DeniedToRoot,
+    DeniedToDynamicUser,
+    /// `on_host` is the directory's path on the host, if that is known.
+    DeniedToUser {
+        uid: u32,
+        on_host: Option<PathBuf>,
+    },
+    /// Any other error, under `hushwire run`.
+    Unwritable,
+}
+
+/// A member outside the overlay.
+pub(crate) struct Stray {
+    pub(crate) address: SocketAddr,
+    /// The name of its machine, if that is known.
+    pub(crate) machine: Option<String>,
+    pub(crate) state: StrayState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StrayState {
+    Live,
+    /// The member is live, and gossips over TLS.
+    Tls,
+    /// The member lists only itself.
+    Alone,
+    /// The member is still listed, but answers at no address.
+    Gone,
+    /// The member does not answer on the overlay, and `strict` forbids querying it outside.
+    Unknown,
+}
+
+/// The rules of `strict` in the installed table, which may differ from the file.
+#[derive(Default)]
+pub(crate) struct Strict {
+    pub(crate) rule: StrictRule,
+    /// The owner of the gossip socket that the overlay reaches.
+    pub(crate) owner: Option<Owner>,
+}
+
+#[derive(Default)]
+pub(crate) enum StrictRule {
+    #[default]
+    Unreadable,
+    Off,
+    On(Users),
+}
+
+pub(crate) struct Owner {
+    pub(crate) uid: u32,
+    /// The user's name; `None` in a container, whose names the host does not know.
+    pub(crate) name: Option<String>,
+}
+
+impl Alertmanager {
+    /// Returns true if Alertmanager has no gossip port at all: it does not run, or runs without a
+    /// cluster.
+    pub(crate) fn is_missing(&self) -> bool {
+        let is_alone = matches!(self.launch, Some(Launch::Alone { .. }));
+        match &self.member {
+            Some(Member { state: State::Absent(_), open_ports, .. }) => {
+                is_alone || self.launch.is_none() && open_ports.is_empty()
+            }
+            Some(_) => false,
+            None => is_alone,
+        }
+    }
+}
+
+impl Member {
+    /// Returns its details if it listens on the overlay, and responds.
+    pub(crate) fn listening(&self) -> Option<&Listening> {
+        match &self.state {
+            State::Listening(listening) => Some(listening),
+            _ => None,
+        }
+    }
+
+    /// Returns the address that it advertises, if that is not on this machine's overlay interface.
+    pub(crate) fn wrong_address(&self, config: &Config) -> Option<SocketAddr> {
+        self.advertised.filter(|address| !config.own_addresses().contains(&address.ip()))
+    }
+
+    pub(crate) fn is_in_container(&self) -> bool {
+        matches!(self.starter, Starter::Container(_))
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        self.flags.as_ref().is_some_and(Flags::has_tls)
+    }
+
+    /// Returns the value of a flag that is a duration; `None` if it is not set, or hidden.
+    pub(crate) fn duration(&self, flag: &str) -> Option<Duration> {
+        self.flags.as_ref()?.duration(flag)
+    }
+
+    pub(crate) fn probe_interval(&self) -> Duration {
+        self.duration("--cluster.probe-interval").unwrap_or(DEFAULT_PROBE_INTERVAL)
+    }
+
+    /// Returns how long its probes wait for a response.
+    pub(crate) fn probe_timeout(&self) -> Duration {
+        let timeout = self.duration("--cluster.probe-timeout").unwrap_or(DEFAULT_PROBE_TIMEOUT);
+        timeout.min(self.probe_interval())
+    }
+}
+
+impl Strict {
+    /// Returns true if the installed rules apply to the member's gossip socket.
+    pub(crate) fn covers_member(&self) -> bool {
+        match (&self.rule, &self.owner) {
+            (StrictRule::On(users), Some(owner)) => users.contains(owner.uid),
+            _ => false,
+        }
+    }
+}
+
+impl Stray {
+    /// Returns false if the member is gone, and only its entry in a member list remains.
+    pub(crate) fn may_be_live(&self) -> bool {
+        self.state != StrayState::Gone
+    }
+
+    /// Returns true if TLS protects its gossip, or a local proxy may.
+    pub(crate) fn may_be_encrypted(&self) -> bool {
+        self.state == StrayState::Tls || self.is_proxied()
+    }
+
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.address.ip().is_loopback()
+    }
+
+    /// Returns the name of its machine, else its address.
+    pub(crate) fn label(&self) -> String {
+        self.machine.clone().unwrap_or_else(|| self.address.to_string())
+    }
+}

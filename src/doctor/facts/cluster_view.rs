@@ -1,0 +1,263 @@
+//! The cluster as this machine sees it: the reports of all machines, and the diagnoses that follow
+//! from those and from the probes.
+
+use std::collections::BTreeMap;
+
+use super::tunnels::{PeerProbe, Traffic, Tunnel};
+use super::{Daemon, Facts};
+use crate::cause::{Cause, Rank};
+use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
+use crate::health::correlate::{self, Diagnosis, witness};
+use crate::health::state::{ClusterState, DaemonState, Symptoms};
+use crate::health::status::{PeerStatus, Status};
+
+pub(crate) struct ClusterView {
+    pub(crate) cluster: ClusterState,
+    /// The index of this machine in the cluster.
+    own: usize,
+    /// The indices of its peers, by their keys in the status.
+    peers: BTreeMap<String, usize>,
+    pub(crate) diagnoses: Vec<Diagnosis>,
+}
+
+impl ClusterView {
+    /// Correlates the reports, and then corrects the diagnoses with what the `probes` have found.
+    pub(crate) fn new(facts: &Facts, daemon: &Daemon, probes: &[PeerProbe]) -> Self {
+        let status = &daemon.state;
+        // An older daemon provides no reports from the other machines.
+        let mut cluster = daemon.cluster.clone().unwrap_or_else(|| without_reports(status));
+
+        let own = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
+        let peers = peer_indices(&cluster.machines, facts, status);
+        set_own_report(&mut cluster, own, &peers, status);
+
+        let diagnoses = correlate::diagnoses(&cluster);
+        let mut view = Self { cluster, own, peers, diagnoses };
+        for probe in probes {
+            view.apply(probe);
+        }
+        for probe in probes.iter().filter(|probe| probe.is_dropped_here) {
+            view.drop_symptoms(&probe.peer);
+        }
+        view
+    }
+
+    /// Returns true if a third machine receives from the peer.
+    pub(crate) fn is_running(&self, peer: &PeerStatus) -> bool {
+        self.index(peer).is_some_and(|index| witness(&self.cluster, &[index], self.own).is_some())
+    }
+
+    /// Returns the report of a peer, if it was not relayed.
+    pub(crate) fn direct_report(&self, peer: &PeerStatus) -> Option<&Report> {
+        self.machine(peer).filter(|machine| machine.through.is_none())?.report.as_ref()
+    }
+
+    /// Returns the seconds by which a peer's clock is ahead of ours, if it has reported its time.
+    pub(crate) fn clock_offset(&self, peer: &PeerStatus) -> Option<f64> {
+        self.cluster.clock_offsets.get(&self.machine(peer)?.public_key).copied()
+    }
+
+    /// Returns true if nothing is known to keep gossip from passing to and from a peer.
+    pub(crate) fn is_healthy(&self, probe: &PeerProbe) -> bool {
+        probe.has_passed() && self.diagnoses_of(&probe.peer).next().is_none()
+    }
+
+    /// Returns true if a peer is silent for no known reason, and no third machine reports that it
+    /// cannot hear the peer either.
+    pub(crate) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
+        let Some(silent) = self.machine(peer) else { return false };
+        let misses_it = |(index, other): (usize, &Machine)| {
+            index != self.own
+                && other.view_of(silent).is_some()
+                && other.hears(silent) == Some(false)
+        };
+        self.diagnoses_of(peer).any(|diagnosis| diagnosis.kind.is_silence())
+            && !self.cluster.machines.iter().enumerate().any(misses_it)
+    }
+
+    /// Returns the names of the other machines that need the fix of a diagnosis.
+    pub(crate) fn others_to_fix(&self, diagnosis: &Diagnosis) -> Vec<&str> {
+        let machines = self.cluster.machines.iter().enumerate();
+        let others =
+            machines.filter(|(index, _)| *index != self.own && diagnosis.at.contains(index));
+        others.map(|(_, machine)| machine.label()).collect()
+    }
+
+    /// Returns true if this machine alone needs the fix for a diagnosis with this cause.
+    pub(crate) fn has_own(&self, cause: Cause) -> bool {
+        self.diagnoses.iter().any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own])
+    }
+
+    fn apply(&mut self, probe: &PeerProbe) {
+        let peer = &probe.peer;
+        match &probe.tunnel {
+            Tunnel::Up { traffic: Some(traffic), .. } => self.apply_traffic(peer, traffic),
+            tunnel if tunnel.is_explained() => self.drop_symptoms(peer),
+            Tunnel::Silent(paths) if paths.iter().all(Option::is_none) => {
+                self.suspect(peer, Cause::Silent);
+            }
+            _ => {}
+        }
+    }
+
+    fn apply_traffic(&mut self, peer: &PeerStatus, traffic: &Traffic) {
+        if traffic.port == GossipPort::Open {
+            self.drop_refusal(peer);
+        }
+        if traffic.has_loss() {
+            return self.drop_symptoms(peer);
+        }
+
+        let replies = traffic.replies();
+        // A ping reply or a direct report shows that the peer accepts packets from our overlay
+        // address.
+        let is_accepted = replies.is_some() || self.direct_report(peer).is_some();
+        match traffic.port {
+            GossipPort::Unknown => {}
+            GossipPort::Open => self.drop_symptoms(peer),
+            GossipPort::Closed => {
+                self.drop_symptoms(peer);
+                self.suspect(peer, Cause::NoAlertmanager);
+            }
+            GossipPort::Dropped if replies.is_some_and(|replies| replies.is_lossy()) => {}
+            GossipPort::Dropped if is_accepted => self.suspect(peer, Cause::ConnectionsUnanswered),
+            GossipPort::Dropped => {
+                self.drop_symptoms(peer);
+                self.suspect(peer, Cause::NoReply);
+            }
+        }
+    }
+
+    /// Removes the diagnoses of a peer that only describe symptoms, because a probe has explained
+    /// or refuted them.
+    fn drop_symptoms(&mut self, peer: &PeerStatus) {
+        let Some(index) = self.index(peer) else { return };
+        self.diagnoses.retain(|diagnosis| {
+            diagnosis.kind.rank() > Rank::Symptom || !diagnosis.is_between(self.own, index)
+        });
+    }
+
+    /// Removes the report that no Alertmanager listens at a peer, because one has started since.
+    fn drop_refusal(&mut self, peer: &PeerStatus) {
+        let Some(index) = self.index(peer) else { return };
+        self.diagnoses.retain(|found| found.kind != Cause::NoAlertmanager || found.at != [index]);
+    }
+
+    /// Adds a cause that a probe has found at a peer, unless the peer already has a diagnosis of
+    /// the same or a higher rank.
+    fn suspect(&mut self, peer: &PeerStatus, cause: Cause) {
+        let Some(index) = self.index(peer) else { return };
+        // `NoAlertmanager` does not count: it may be about this machine, and would then not explain
+        // how the peer has replied.
+        let explains = |known: &Diagnosis| {
+            known.kind.rank() >= cause.rank() && known.kind != Cause::NoAlertmanager
+        };
+        if !self.diagnoses_of(peer).any(explains) {
+            let diagnosis = Diagnosis::new(cause, &[index]).affecting(self.own);
+            correlate::merge(&mut self.diagnoses, diagnosis);
+        }
+    }
+
+    fn diagnoses_of(&self, peer: &PeerStatus) -> impl Iterator<Item = &Diagnosis> {
+        let index = self.index(peer);
+        let concerns_peer = move |diagnosis: &&Diagnosis| {
+            index.is_some_and(|peer| diagnosis.is_between(self.own, peer))
+        };
+        self.diagnoses.iter().filter(concerns_peer)
+    }
+
+    fn machine(&self, peer: &PeerStatus) -> Option<&Machine> {
+        self.cluster.machines.get(self.index(peer)?)
+    }
+
+    fn index(&self, peer: &PeerStatus) -> Option<usize> {
+        self.peers.get(&peer.public_key).copied()
+    }
+}
+
+/// Returns a cluster of the peers in a status.
+fn without_reports(status: &Status) -> ClusterState {
+    let machines = status.peers.iter().map(|peer| unreported(&peer.name, &peer.public_key));
+    Cluster { machines: machines.collect() }.into()
+}
+
+fn unreported(name: &Option<String>, public_key: &str) -> Machine {
+    Machine { name: name.clone(), public_key: public_key.to_owned(), through: None, report: None }
+}
+
+/// Returns the index of this machine. If it is missing, it is inserted at the position of its
+/// block.
+fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
+    let configured = facts.config.as_ref().map(|config| &config.interface);
+
+    // During a key rotation, the reports identify this machine by the first key in its block.
+    let first_key = configured.and_then(|own| own.public_key).map(|key| key.to_string());
+    let is_own = |machine: &Machine| {
+        machine.public_key == status.interface.public_key
+            || Some(&machine.public_key) == first_key.as_ref()
+    };
+    if let Some(own) = machines.iter().position(is_own) {
+        return own;
+    }
+
+    let own = configured.and_then(|own| own.block).unwrap_or_default().min(machines.len());
+    machines.insert(own, unreported(&status.interface.machine, &status.interface.public_key));
+    own
+}
+
+/// Returns the index of each peer, by its key in the status.
+fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMap<String, usize> {
+    let mut indices = BTreeMap::new();
+    for peer in &status.peers {
+        // During a key rotation, the status may have the peer's second key, so match any key in its
+        // block.
+        let block = facts.configured(peer).map(|(_, block)| block);
+        let has_key =
+            |key: &str| block.is_some_and(|block| key.parse().is_ok_and(|key| block.has_key(&key)));
+        let is_peer = |machine: &Machine| {
+            machine.public_key == peer.public_key || has_key(&machine.public_key)
+        };
+
+        if let Some(index) = machines.iter().position(is_peer) {
+            indices.insert(peer.public_key.clone(), index);
+        }
+    }
+    indices
+}
+
+/// Replaces the report of this machine with its status, so that the diagnoses agree with the other
+/// checks.
+fn set_own_report(
+    cluster: &mut ClusterState,
+    own: usize,
+    indices: &BTreeMap<String, usize>,
+    status: &DaemonState,
+) {
+    let machines = &mut cluster.cluster.machines;
+
+    let mut peers = Vec::new();
+    let mut symptoms = Symptoms::new();
+    for peer in &status.peers {
+        let machine = indices.get(&peer.public_key).and_then(|index| machines.get(*index));
+        let key = machine.map_or(&peer.public_key, |machine| &machine.public_key);
+        peers.push(PeerReport {
+            public_key: key.clone(),
+            down_for: peer.down_since.map(|since| status.time - since),
+            trouble: peer.trouble,
+        });
+        if let Some(symptom) = status.symptom(peer) {
+            symptoms.insert(key.clone(), symptom);
+        }
+    }
+
+    if let Some(machine) = machines.get_mut(own) {
+        cluster.symptoms.insert(machine.public_key.clone(), symptoms);
+        machine.report = Some(Report {
+            version: status.version.clone(),
+            configuration: status.configuration.as_ref().map_or(0, |running| running.hash),
+            attached: status.interface.attached,
+            gossip_port: status.interface.gossip_port,
+            peers,
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! The observations of a host's containers, and of the service that must enter one.
+
+use std::path::PathBuf;
+
+use crate::container::engine::Details;
+use crate::container::engine::volumes_from::BadReference;
+
+/// The default value stands for a machine without containers.
+#[derive(Default)]
+pub(crate) struct Containers {
+    /// Set if the files name a container, and the service may not enter one.
+    pub(crate) missing_drop_in: Option<MissingDropIn>,
+    /// Set if the service cannot use the configured Docker socket, even with the drop-in.
+    pub(crate) unusable_socket: Option<UnusableSocket>,
+    /// Why Docker has not listed the containers, unless that is normal or reported elsewhere.
+    pub(crate) error: Option<String>,
+    /// `None` if this machine does not follow the Docker guide, or Docker's answer is ambiguous.
+    pub(crate) setup: Option<Setup>,
+    pub(crate) bad_references: Vec<VolumesFrom>,
+    /// The containers that refer to themselves in Docker's files, read if Docker does not answer.
+    pub(crate) stored_self_references: Vec<String>,
+}
+
+pub(crate) struct MissingDropIn {
+    pub(crate) unit: String,
+    /// The configured container, such as `docker:alertmanager`.
+    pub(crate) netns: String,
+    /// True if the unit has the drop-in, and only the running service lacks it.
+    pub(crate) is_installed: bool,
+}
+
+pub(crate) struct UnusableSocket {
+    pub(crate) unit: String,
+    pub(crate) path: PathBuf,
+    pub(crate) reason: String,
+}
+
+/// The containers of Alertmanager, and the one that hushwire follows.
+#[derive(Default)]
+pub(crate) struct Setup {
+    pub(crate) all: Vec<Container>,
+    /// True if the interface or the member's gossip port is missing.
+    pub(crate) is_member_missing: bool,
+    /// The configured container, which need not be an Alertmanager's.
+    pub(crate) selected: Option<Details>,
+    /// A sentence that names the running containers.
+    pub(crate) running: Option<String>,
+    /// True if the host's copy of the launcher is missing.
+    pub(crate) lacks_launcher: bool,
+    /// The member's configuration file, if that is the example of the stock image.
+    pub(crate) example_configuration: Option<PathBuf>,
+}
+
+/// A container of Alertmanager.
+#[derive(Default)]
+pub(crate) struct Container {
+    pub(crate) details: Details,
+    /// True if it should run, and has the launcher for this overlay.
+    pub(crate) is_meant_for_us: bool,
+    pub(crate) gets_interface: bool,
+    /// The path of the launcher in its command.
+    pub(crate) launcher: Option<PathBuf>,
+    /// True if that launcher has `--wait`.
+    pub(crate) waits: bool,
+    pub(crate) mounts_launcher: bool,
+    /// True if it has the state directory or the configuration, either of which has its addresses.
+    pub(crate) finds_addresses: bool,
+    /// True if the launcher has started its Alertmanager on the overlay.
+    pub(crate) is_on_overlay: bool,
+    /// Its storage directory, if that is lost when the container is removed.
+    pub(crate) ephemeral_storage: Option<PathBuf>,
+    /// The name of the anonymous volume that holds its storage.
+    pub(crate) anonymous_volume: Option<String>,
+    /// True if a stop may kill it before it has saved its state.
+    pub(crate) stops_too_fast: bool,
+}
+
+/// A container that the Docker guides of 0.6 and 0.7 have left with a bad `--volumes-from`.
+pub(crate) struct VolumesFrom {
+    pub(crate) name: String,
+    pub(crate) reference: BadReference,
+    /// The options that give a new container the same mounts.
+    pub(crate) replacement: Vec<String>,
+}
+
+impl Containers {
+    /// Returns the container that has the launcher, and gets the interface.
+    pub(crate) fn member(&self) -> Option<&Container> {
+        self.setup.as_ref()?.all.iter().find(|container| container.is_member())
+    }
+}
+
+impl Container {
+    pub(crate) fn is_member(&self) -> bool {
+        self.is_meant_for_us && self.gets_interface
+    }
+}

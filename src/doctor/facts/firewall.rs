@@ -1,0 +1,48 @@
+//! The observations of the host's own firewalls.
+//!
+//! An accept in one tool's table does not override a drop in another's. So a host can need a rule
+//! in several tools.
+
+use super::ruleset::{Direction, Ruleset};
+
+/// The firewalls in the namespace of the overlay interface.
+#[derive(Default)]
+pub(crate) struct Firewalls {
+    pub(crate) inbound: Vec<Firewall>,
+    pub(crate) outbound: Vec<Firewall>,
+    pub(crate) rules: Ruleset,
+    /// True if hushwire's own filter keeps refusing inbound packets.
+    ///
+    /// That tells a redirect of the gossip port from a firewall. Both make the daemon's ingress
+    /// probes fail, but a redirect changes their port first, so the filter refuses and counts them.
+    pub(crate) is_filter_refusing: bool,
+}
+
+/// A tool whose rules can drop packets.
+#[derive(Clone, Debug)]
+pub(crate) struct Firewall {
+    pub(crate) tool: Tool,
+    pub(crate) denies_by_default: bool,
+}
+
+/// A tool that manages firewall rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Tool {
+    /// An added rule must come before any `deny` rules of the operator.
+    Ufw {
+        has_deny_rules: bool,
+    },
+    Firewalld,
+    /// The command, such as `iptables` or `ip6tables-legacy`.
+    Iptables(String),
+    Nftables,
+}
+
+impl Firewalls {
+    pub(crate) fn of(&self, direction: Direction) -> &[Firewall] {
+        match direction {
+            Direction::In => &self.inbound,
+            Direction::Out => &self.outbound,
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The observations of the gossip with the healthy peers. Only their members can be expected in the
+//! cluster.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+#[derive(Default)]
+pub(crate) struct Gossip {
+    /// The most distant member, if two measurements have exceeded Alertmanager's probe timeout.
+    pub(crate) slow_peer: Option<SlowPeer>,
+    /// `None` without a member list, or while a member is outside the overlay, which would show up
+    /// again as missing.
+    pub(crate) roll_call: Option<RollCall>,
+    /// The clusters on the gossip ports after the first, such as Grafana's.
+    pub(crate) other_ports: Vec<OtherPort>,
+}
+
+pub(crate) struct SlowPeer {
+    pub(crate) name: String,
+    pub(crate) round_trip: Duration,
+}
+
+/// The members of the healthy peers, compared with Alertmanager's list.
+#[derive(Default)]
+pub(crate) struct RollCall {
+    /// True if every peer with a member is healthy.
+    pub(crate) has_all_peers: bool,
+    pub(crate) present: Vec<String>,
+    pub(crate) missing: Vec<Missing>,
+    /// Why the missing members could not be probed.
+    pub(crate) error: Option<String>,
+    /// The members that answer UDP pings.
+    pub(crate) reached_by_udp: Vec<String>,
+    /// The members that answer pings only over TCP.
+    pub(crate) udp_blocked: Vec<String>,
+}
+
+/// A member that Alertmanager does not list, and how both gossip ports respond.
+pub(crate) struct Missing {
+    pub(crate) name: String,
+    pub(crate) address: SocketAddr,
+    pub(crate) here: Response,
+    pub(crate) there: Response,
+    /// True if it refuses our cluster label, and accepts a request without one.
+    pub(crate) has_no_label: bool,
+}
+
+/// How a gossip port responds to a state request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Response {
+    /// The member sends its state. The value is its name, which is known if it advertises the
+    /// queried address.
+    State(Option<String>),
+    Tls,
+    /// The member closes the connection, as memberlist does on a wrong label.
+    Closed,
+    Nothing,
+}
+
+/// A further gossip port that has a member on this machine.
+pub(crate) struct OtherPort {
+    pub(crate) own: SocketAddr,
+    pub(crate) cluster: OtherCluster,
+}
+
+pub(crate) enum OtherCluster {
+    /// The member closes a connection without its cluster label.
+    Labelled,
+    Unlisted,
+    Listed {
+        joined: Vec<String>,
+        /// The other healthy peers whose port accepts a connection.
+        apart: Vec<String>,
+        /// The other healthy peers whose port neither accepts nor refuses one.
+        silent: Vec<String>,
+    },
+}

@@ -1,0 +1,91 @@
+//! The observations of this machine: hushwire's unit, files and firewall table, and the kernel's
+//! settings.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use crate::deployment::platform::Platform;
+
+#[derive(Default)]
+pub(crate) struct Host {
+    /// True if `doctor` runs as an ordinary user.
+    pub(crate) is_unprivileged: bool,
+    pub(crate) platform: Platform,
+    pub(crate) table: Table,
+    /// True if hushwire serves as Docker's network driver.
+    pub(crate) is_driver: bool,
+
+    // Observed while hushwire is stopped.
+    /// The container in which `hushwire run` uses this host's file.
+    pub(crate) run_container: Option<ContainerId>,
+    /// Why `/dev/net/tun` cannot be opened.
+    pub(crate) tun_error: Option<String>,
+    /// The sentence to add to the start command if that needs systemd, and systemd is not running.
+    pub(crate) systemd_hint: &'static str,
+
+    // Observed while hushwire runs.
+    /// hushwire's unit, if it would not start at the next boot.
+    pub(crate) disabled_unit: Option<String>,
+    /// Set if the file has changed since it was loaded. The text names the peers that it has lost.
+    pub(crate) drift: Option<String>,
+    pub(crate) preshared_keys: PresharedKeys,
+    /// The disabled sysctls that forwarding to the networks behind this machine needs.
+    pub(crate) missing_forwarding: Vec<&'static str>,
+    /// By how much the clock was set back since the configuration was loaded.
+    pub(crate) clock_step: Option<Duration>,
+    /// The addresses of the interfaces that are not hushwire's.
+    pub(crate) other_addresses: Vec<IpAddr>,
+    /// Why no container has the network driver's interface.
+    pub(crate) idle_driver: Option<IdleDriver>,
+}
+
+/// A container, as its engine's command line names it.
+#[derive(Clone)]
+pub(crate) struct ContainerId {
+    /// `docker` or `podman`.
+    pub(crate) engine: &'static str,
+    pub(crate) id: String,
+}
+
+/// The state of hushwire's firewall table.
+#[derive(Default)]
+pub(crate) enum Table {
+    #[default]
+    Installed,
+    Missing,
+    /// This process may not read it.
+    Denied,
+    /// The kernel refuses nf_tables, with this error.
+    Refused(String),
+    Unreadable(String),
+}
+
+/// How the preshared keys in use compare with those in the files.
+#[derive(Default)]
+pub(crate) enum PresharedKeys {
+    #[default]
+    Current,
+    /// hushwire has not responded.
+    Unknown,
+    /// The keys for these peers differ.
+    Stale(Vec<String>),
+}
+
+/// Docker's state while no container is on a network of the driver.
+pub(crate) enum IdleDriver {
+    DockerStopped,
+    /// A container is on the network, and is not running.
+    Container {
+        name: String,
+        state: String,
+    },
+    EmptyNetwork(String),
+    /// The guide's network exists with this other driver.
+    OtherDriver(String),
+    NoNetwork,
+    /// Docker has not answered, with this error.
+    Unknown(String),
+}
+
+/// The name that the guide gives to the driver's network.
+pub(crate) const DRIVER_NETWORK: &str = "gossip";

@@ -1,0 +1,207 @@
+//! The section of this machine's Alertmanager, and the rules for where its gossip port is open.
+
+use super::check::{Check, THIS_MACHINE};
+use super::supervisor::ROLLING_STEP;
+use super::{containers, files, launcher, members, paging, strays, timers};
+use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
+use crate::alertmanager::live_cluster::NextStep;
+use crate::cause::{Cause, Context};
+use crate::config::model::Config;
+use crate::deployment::Deployment;
+use crate::doctor::facts::alertmanager::{Launch, Listening, Member, OpenPort, State};
+use crate::doctor::facts::{Facts, Observations};
+
+pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
+    let alertmanager = &seen.alertmanager;
+    let mut checks = match (&alertmanager.member, &facts.config) {
+        (Some(member), Some(config)) => Section { facts, config, seen, member }.checks(),
+        _ => alertmanager.launch.iter().map(|launch| launch_failure(facts, seen, launch)).collect(),
+    };
+    if let Some(reason) = alertmanager.not_entered {
+        checks.push(Check::skipped(format!("not checked: {reason}")));
+    }
+    checks.extend(containers::outside_overlay(facts, seen));
+    checks.extend(strays::checks(facts, alertmanager));
+    checks
+}
+
+fn launch_failure(facts: &Facts, seen: &Observations, launch: &Launch) -> Check {
+    match launch {
+        Launch::Refused { message, fix } => Check::diagnosed(Cause::Migration, message, fix),
+        Launch::Migrating(step) => Check::failed_here(Cause::Migration, step.name()),
+        Launch::Alone { fix } => {
+            let failure = Check::failed_here(Cause::RunningAlone, "")
+                .with_footnote(containers::candidates(facts, &seen.containers));
+            match fix {
+                Some(fix) => failure.with_fix(fix),
+                None => failure,
+            }
+        }
+    }
+}
+
+/// The input of the rules for a member that is expected to work.
+struct Section<'a> {
+    facts: &'a Facts,
+    config: &'a Config,
+    seen: &'a Observations,
+    member: &'a Member,
+}
+
+impl Section<'_> {
+    fn checks(&self) -> Vec<Check> {
+        let mut checks = match &self.member.state {
+            State::PortHeld { message, fix } => {
+                return vec![Check::diagnosed(Cause::PortInUse, message, fix)];
+            }
+            State::Absent(next_step) => vec![self.absence(next_step.as_ref())],
+            State::Hung => vec![Check::failed_here(Cause::Hung, "")],
+            State::Listening(listening) => self.listening(listening),
+        };
+        if self.runs_alone() {
+            checks.push(Check::warning(Cause::NoOtherMember, ""));
+        }
+        checks
+    }
+
+    /// Returns the one failure for a member that does not listen on the overlay.
+    fn absence(&self, next_step: Option<&NextStep>) -> Check {
+        if let Some(launch) = &self.seen.alertmanager.launch {
+            return launch_failure(self.facts, self.seen, launch);
+        }
+
+        let (failure, candidates) = match self.member.open_ports.first() {
+            Some(port) => (self.open_port(port), None),
+            None => (
+                Check::failed_here(Cause::NoAlertmanager, &self.member.own.to_string())
+                    .with_fix(self.launcher_fix()),
+                containers::candidates(self.facts, &self.seen.containers),
+            ),
+        };
+        match next_step {
+            Some(NextStep::Member(step)) => failure.with_fix(step),
+            Some(NextStep::Guess(guess)) => failure.with_footnote(Some(guess.clone())),
+            None => failure,
+        }
+        .with_footnote(candidates)
+    }
+
+    fn listening(&self, listening: &Listening) -> Vec<Check> {
+        let Self { facts, config, seen, member } = *self;
+        let mut checks = vec![match member.open_ports.first() {
+            Some(port) => self.open_port(port),
+            None => Check::passed(format!(
+                "it listens on {}, and nowhere outside the overlay",
+                member.own
+            )),
+        }];
+
+        checks.extend(seen.gossip.slow_peer.iter().map(|peer| timers::latency(member, peer)));
+        if let Some(observed) = &listening.timers {
+            checks.extend(timers::checks(&facts.deployment, member, observed));
+        }
+        if let Some(address) = member.wrong_address(config) {
+            checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
+        }
+        checks.extend(members::checks(facts, config, seen, member));
+
+        // `strict` would cut off a member that has not moved. We can rule that out only if the
+        // local member is in the cluster, and we have its member list.
+        let may_propose_strict = member.listed.is_some()
+            && !self.runs_alone()
+            && !seen.alertmanager.strays.iter().any(|stray| stray.may_be_live());
+        checks.extend(strays::strict(facts, &seen.alertmanager.strict, may_propose_strict));
+
+        checks.extend(listening.has_other_launcher.then(other_launcher));
+        checks.extend(paging::checks(config, member, listening));
+        checks.extend(files::checks(&listening.files, false));
+        checks
+    }
+
+    /// Returns the failure for a gossip port that is open outside the overlay.
+    fn open_port(&self, open: &OpenPort) -> Check {
+        let Self { config, member, .. } = *self;
+        let program = open.program.as_deref().unwrap_or("a program");
+        let address = open.address;
+        let is_listening = member.listening().is_some();
+
+        if let Some(peer) =
+            config.peers.iter().find(|peer| config.address_of(peer) == Some(address.ip()))
+        {
+            // The listener has a peer's overlay address, as happens if two machines have swapped
+            // keys.
+            let context = Context {
+                machine: THIS_MACHINE,
+                peer: peer.name.as_deref().unwrap_or("a peer"),
+                detail: &format!("{program} listens on {}", address.ip()),
+            };
+            let fix =
+                format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), self.launcher_fix());
+            return Check::failed(Cause::PeerAddress, context).with_fix(fix);
+        }
+        if open.is_outdated && !is_listening {
+            return Check::failed_here(Cause::OutdatedAddress, &address.to_string());
+        }
+
+        let is_gossip_port = address.port() == member.own.port();
+        let effect = if open.is_cut_off {
+            ", and strict keeps it out of every cluster"
+        } else if member.is_in_container() && !is_listening {
+            ", outside the overlay"
+        } else if is_gossip_port && is_listening {
+            ": if it forwards to Alertmanager, hosts other than peers can join the cluster"
+        } else {
+            ", so hosts other than peers can join the cluster"
+        };
+        let detail = &format!("{program} listens on {address}{effect}");
+        let failure = Check::failed_here(Cause::OpenPort, detail);
+
+        if !is_gossip_port {
+            // A process on another port belongs to another cluster, and needs no launcher.
+            let mut wanted = member.own;
+            wanted.set_port(address.port());
+            failure.with_fix(format!("let it listen on {wanted} alone"))
+        } else if let Some(fix) = containers::unpublish(self.facts, &self.seen.containers) {
+            failure.with_fix(fix)
+        } else if is_listening {
+            failure
+        } else if self.may_be_first_deploy() {
+            Check::failed_here(Cause::OpenForFirstDeploy, detail).with_fix(format!(
+                "between the two deploys of a live cluster, this is normal: once all members have had the \
+                 first, {ROLLING_STEP}. Otherwise, {}",
+                self.launcher_fix()
+            ))
+        } else {
+            failure.with_fix(self.launcher_fix())
+        }
+    }
+
+    /// Returns true if a sidecar sees what the first deploy of a live cluster leaves: a member on
+    /// all addresses, and no `strict`. It cannot see whether the launcher has `--migrate=listen`.
+    fn may_be_first_deploy(&self) -> bool {
+        self.facts.deployment == Deployment::Sidecar
+            && !self.config.is_strict()
+            && self.member.bound.is_some_and(|address| address.ip().is_unspecified())
+    }
+
+    /// Returns true if Alertmanager lists only itself, although the configuration has other
+    /// members.
+    fn runs_alone(&self) -> bool {
+        self.config.member_count() > 1
+            && self.member.listed.as_ref().is_some_and(|listed| listed.len() == 1)
+    }
+
+    fn launcher_fix(&self) -> String {
+        launcher::fix(&self.facts.deployment, &self.member.starter)
+    }
+}
+
+fn other_launcher() -> Check {
+    let message = format!(
+        "its copy of the launcher, {LAUNCHER}, differs from this hushwire, as after an upgrade"
+    );
+    Check::note(message).with_fix(format!(
+        "run `hushwire install-launcher {LAUNCHER_DIRECTORY}`; the container uses the new copy \
+         from its next start"
+    ))
+}

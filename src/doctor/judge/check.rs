@@ -1,0 +1,198 @@
+//! The result of one rule, and its fix.
+
+use std::fmt;
+
+use crate::cause::{Cause, Context};
+use crate::deployment::{Advice, Deployment, Machine};
+use crate::doctor::finding::{Entry, Finding, Outcome, Verdict};
+
+/// The name of this machine in headings and messages.
+pub(super) const THIS_MACHINE: &str = "this machine";
+
+/// The heading under which a check is listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    ThisMachine,
+    Peer(String),
+    /// The path between other machines.
+    Between(Vec<String>),
+    Alertmanager,
+    /// The cluster of another program, such as Grafana.
+    GossipPort(u16),
+}
+
+impl Subject {
+    pub(super) fn is_on_this_machine(&self) -> bool {
+        !matches!(self, Self::Peer(_) | Self::Between(_))
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ThisMachine => f.write_str(THIS_MACHINE),
+            Self::Peer(name) => f.write_str(name),
+            Self::Between(names) => f.write_str(&names.join(" and ")),
+            Self::Alertmanager => f.write_str("Alertmanager"),
+            Self::GossipPort(port) => write!(f, "gossip port {port}"),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Check {
+    pub(super) subject: Subject,
+    pub(super) verdict: Verdict,
+    pub(super) message: String,
+    fix: Fix,
+}
+
+/// What to do about a check. A deployment may replace the steps, and nothing else: whatever was
+/// found out about the cause belongs in the other fields.
+#[derive(Clone, Debug, Default)]
+struct Fix {
+    /// The start of the first sentence, such as "the likely cause is …. Otherwise, ".
+    lead: String,
+    /// Empty if there is nothing to do.
+    steps: String,
+    /// Set if the steps are a host's, and other deployments may have their own.
+    advice: Option<Advice<'static>>,
+    /// The sentences after the steps.
+    hints: Vec<String>,
+    /// The lines below all that.
+    footnotes: Vec<String>,
+}
+
+impl Check {
+    pub(super) fn passed(message: impl Into<String>) -> Self {
+        Self {
+            subject: Subject::ThisMachine,
+            verdict: Verdict::Passed,
+            message: message.into(),
+            fix: Fix::default(),
+        }
+    }
+
+    pub(super) fn skipped(message: impl Into<String>) -> Self {
+        Self { verdict: Verdict::Skipped, ..Self::passed(message) }
+    }
+
+    pub(super) fn note(message: impl Into<String>) -> Self {
+        Self { verdict: Verdict::Note, ..Self::passed(message) }
+    }
+
+    /// Returns a failure in the words of the table of causes.
+    pub(super) fn failed(cause: Cause, context: Context<'_>) -> Self {
+        Self::diagnosed(cause, cause.message(context), cause.fix(context))
+    }
+
+    /// Returns a failure of this machine that concerns no particular peer.
+    pub(super) fn failed_here(cause: Cause, detail: &str) -> Self {
+        Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
+    }
+
+    /// Returns a failure with its own message, and with the steps for a host.
+    pub(super) fn diagnosed(
+        cause: Cause,
+        message: impl Into<String>,
+        steps: impl Into<String>,
+    ) -> Self {
+        let fix = Fix { steps: steps.into(), advice: cause.advice(), ..Fix::default() };
+        Self { verdict: Verdict::Failed(cause), fix, ..Self::passed(message) }
+    }
+
+    /// Returns a failure with its own message.
+    pub(super) fn described(cause: Cause, message: impl Into<String>) -> Self {
+        Self { message: message.into(), ..Self::failed_here(cause, "") }
+    }
+
+    pub(super) fn warning(cause: Cause, detail: &str) -> Self {
+        Self::failed_here(cause, detail).into_warning()
+    }
+
+    /// Downgrades a failure to a warning.
+    pub(super) fn into_warning(self) -> Self {
+        Self { verdict: self.cause().map_or(self.verdict, Verdict::Warning), ..self }
+    }
+
+    /// Sets steps that hold in this deployment as they are.
+    pub(super) fn with_fix(mut self, steps: impl Into<String>) -> Self {
+        self.fix.advice = None;
+        self.with_host_fix(steps)
+    }
+
+    /// Sets a host's commands, which another deployment may replace with its own.
+    pub(super) fn with_host_fix(mut self, steps: impl Into<String>) -> Self {
+        self.fix.steps = steps.into();
+        self
+    }
+
+    /// Puts words in front of the fix.
+    pub(super) fn with_lead(mut self, words: &str) -> Self {
+        self.fix.lead.insert_str(0, words);
+        self
+    }
+
+    /// Adds a sentence after the steps.
+    pub(super) fn with_hint(mut self, sentence: impl Into<String>) -> Self {
+        self.fix.hints.push(sentence.into());
+        self
+    }
+
+    /// Adds a line below the fix, if there is such a line.
+    pub(super) fn with_footnote(mut self, line: Option<String>) -> Self {
+        self.fix.footnotes.extend(line);
+        self
+    }
+
+    pub(super) fn about(self, subject: Subject) -> Self {
+        Self { subject, ..self }
+    }
+
+    pub(super) fn is_failure(&self) -> bool {
+        matches!(self.verdict, Verdict::Failed(_))
+    }
+
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.verdict.cause()
+    }
+
+    /// Returns the check as it is printed, with the steps for a deployment.
+    pub(super) fn into_entry(self, deployment: &Deployment) -> Entry {
+        let machine =
+            if self.subject.is_on_this_machine() { Machine::This } else { Machine::Other };
+        let finding = Finding {
+            about: self.subject.to_string(),
+            result: match self.verdict {
+                Verdict::Passed | Verdict::Warning(_) => Outcome::Good,
+                Verdict::Skipped | Verdict::Note => Outcome::NotChecked,
+                Verdict::Failed(_) => Outcome::Failed,
+            },
+            manual: self.cause().map(Cause::section),
+            found: self.message,
+            cure: self.fix.render(deployment, machine),
+        };
+        Entry { verdict: self.verdict, finding }
+    }
+}
+
+impl Fix {
+    fn render(self, deployment: &Deployment, machine: Machine) -> Option<String> {
+        if self.steps.is_empty() {
+            return None;
+        }
+        let steps =
+            self.advice.and_then(|advice| advice.words(deployment, machine)).unwrap_or(self.steps);
+        // Steps of several lines end in one to copy, which a hint must not continue.
+        let mut separator = if steps.contains('\n') { "\n" } else { ". " };
+
+        let mut text = self.lead + &steps;
+        for hint in &self.hints {
+            text += separator;
+            text += hint;
+            separator = ". ";
+        }
+        text.extend(self.footnotes.iter().map(|line| format!("\n{line}")));
+        Some(text)
+    }
+}

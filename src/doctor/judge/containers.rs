@@ -1,0 +1,355 @@
+//! The rules for a host's containers: they find the step or line of the Docker guide that was left
+//! out.
+
+use std::path::Path;
+
+use super::check::Check;
+use super::launcher;
+use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
+use crate::cause::Cause;
+use crate::config::Netns;
+use crate::config::model::Config;
+use crate::config::netns::{Selector, is_podman};
+use crate::container::engine::Details;
+use crate::container::engine::volumes_from::{BadReference, GUIDE};
+use crate::doctor::facts::containers::{
+    Container, Containers, MissingDropIn, Setup, UnusableSocket, VolumesFrom,
+};
+use crate::doctor::facts::host::{DRIVER_NETWORK, Host, IdleDriver};
+use crate::doctor::facts::{Facts, Observations};
+use crate::health::warning::{Kind, ROOTLESS_ADVICE};
+use crate::text::shell;
+
+/// Returns the mistake that keeps the member off the overlay, or the risks of a working member.
+pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
+    let containers = &seen.containers;
+    let mut checks: Vec<_> = containers.unusable_socket.iter().map(unusable_socket).collect();
+
+    if let (Some(config), Some(setup)) = (&facts.config, &containers.setup) {
+        match containers.member() {
+            Some(member) if setup.is_member_missing => {
+                checks.extend(broken_definition(config, setup, member))
+            }
+            Some(member) => checks.extend(risks(config, setup, member)),
+            None if setup.is_member_missing => checks.extend(wrong_selection(config, setup)),
+            None => {}
+        }
+    }
+
+    checks.extend(containers.bad_references.iter().map(bad_reference));
+    for name in &containers.stored_self_references {
+        let fix = format!("if Docker's log ends with \"Loading containers: start\", see {GUIDE}");
+        let message = BadReference::Itself.describe(name);
+        checks.push(Check::failed_here(Cause::VolumesFrom, &message).with_fix(fix));
+    }
+    if let Some(error) = &containers.error {
+        checks.push(Check::skipped(format!("containers not checked: {error}")));
+    }
+    checks
+}
+
+/// Returns a failure if the files name a container, and the service may not enter one.
+pub(super) fn drop_in(facts: &Facts, containers: &Containers) -> Option<Check> {
+    let MissingDropIn { unit, netns, is_installed } = containers.missing_drop_in.as_ref()?;
+    let problem = if *is_installed { "was not restarted with" } else { "lacks" };
+    let message = format!(
+        "{unit}.service {problem} the drop-in container.conf, so it cannot put the interface into {netns}"
+    );
+    let fix = format!("run {}", attach_command(netns, facts.config.as_ref()?));
+    Some(Check::failed_here(Cause::NoDropIn, &message).with_fix(fix))
+}
+
+/// Returns the Alertmanagers that gossip outside the overlay, while no container has the interface.
+pub(super) fn outside_overlay(facts: &Facts, seen: &Observations) -> Vec<Check> {
+    let Some(status) = facts.status().filter(|_| facts.awaits_container(seen.host.is_driver))
+    else {
+        return Vec::new();
+    };
+
+    let mut checks = Vec::new();
+    if status.warnings.iter().any(|warning| matches!(warning.kind, Kind::Outside(_))) {
+        let port = facts.gossip_port();
+        let detail = format!(
+            "port {port} is open on this host, outside the overlay, where gossip is in plaintext"
+        );
+        let fix = unpublish(facts, &seen.containers).unwrap_or_else(|| {
+            format!(
+                "`docker ps --filter publish={port}` shows its container. If that is the member, {}",
+                launcher::redeploy()
+            )
+        });
+        checks.push(Check::failed_here(Cause::OpenPort, &detail).with_fix(fix));
+    }
+    for id in &seen.alertmanager.other_containers {
+        checks.push(Check::note(format!(
+            "container {id:.12} runs an Alertmanager outside the overlay, without the launcher; it may be \
+             another cluster's"
+        )));
+    }
+    checks
+}
+
+/// Returns the fix for an open gossip port on the host, if the member's container still publishes
+/// that port after moving to the overlay.
+pub(super) fn unpublish(facts: &Facts, containers: &Containers) -> Option<String> {
+    let Container { details, is_on_overlay, .. } = containers.member()?;
+    let port = facts.gossip_port();
+    (*is_on_overlay && details.publishes(port)).then(|| {
+        let name = details.name();
+        format!(
+            "container {name} still publishes port {port}: delete those lines, and deploy it again"
+        )
+    })
+}
+
+/// Names the running containers if the member's is missing. They may be another team's, so it is
+/// only a hint.
+pub(super) fn candidates(facts: &Facts, containers: &Containers) -> Option<String> {
+    let config = facts.config.as_ref()?;
+    let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
+    let has_place = match &setup.selected {
+        Some(selected) => selected.should_run(),
+        None => setup.all.iter().any(|container| container.gets_interface),
+    };
+    let running = setup.running.as_ref().filter(|_| !has_place)?;
+    Some(format!("{running}. For this machine's member, run {}", attach("NAME", config)))
+}
+
+/// Returns the fix for an interface that has no container; `None` if no container is expected.
+pub(super) fn detached_fix(facts: &Facts, host: &Host) -> Option<String> {
+    if let Some(driver) = &host.idle_driver {
+        return Some(driver_fix(driver));
+    }
+
+    let Netns::Container(container) = facts.config.as_ref()?.interface.netns.as_ref()? else {
+        return None;
+    };
+    let engine = if is_podman(&container.socket) { "podman" } else { "docker" };
+    let start = match (&container.which, container.which.compose_service()) {
+        (_, Some((_, service))) => format!("compose up --detach --no-deps {service}"),
+        (Selector::Name(name), None) => format!("start {name}"),
+        (Selector::Label(_), None) => "start NAME".to_owned(),
+    };
+    Some(format!(
+        "the interface returns once that is fixed. If `{engine} ps --all` shows the container as stopped, run \
+         `{engine} {start}`; if it is gone, deploy it again"
+    ))
+}
+
+fn driver_fix(driver: &IdleDriver) -> String {
+    let create =
+        format!("    docker network create -d hushwire --ipam-driver hushwire {DRIVER_NETWORK}");
+    match driver {
+        IdleDriver::DockerStopped => "Docker is stopped: run `systemctl start docker`".to_owned(),
+        IdleDriver::Container { name, state } => {
+            format!("container {name} is {state}: read `docker logs {name}`, and fix or start it")
+        }
+        IdleDriver::EmptyNetwork(network) => format!(
+            "no container is on the network {network}: add it to the file that creates Alertmanager's container, \
+             and deploy that again"
+        ),
+        IdleDriver::OtherDriver(driver) => format!(
+            "the network {DRIVER_NETWORK} has the driver {driver}, not hushwire. Stop its container, replace the network, \
+             and recreate the container:\n    docker network rm {DRIVER_NETWORK}\n{create}"
+        ),
+        IdleDriver::NoNetwork => format!(
+            "Docker has no network of hushwire, as after a prune. Create it, unless Compose does, and recreate the \
+             container:\n{create}"
+        ),
+        IdleDriver::Unknown(error) => format!("cannot ask Docker for the reason: {error}"),
+    }
+}
+
+fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Check {
+    let message = format!("{unit}.service cannot use the socket {}: {reason}", path.display());
+    mistake(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}"))
+}
+
+/// Returns why there is no member, if the interface goes to the wrong place.
+fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
+    if let Some(other) = setup.all.iter().find(|container| container.is_meant_for_us) {
+        return Some(not_selected(config, setup, &other.details));
+    }
+
+    let selected = setup.selected.as_ref()?;
+    if setup.all.iter().any(|container| container.gets_interface) {
+        return None;
+    }
+    let mut fix = format!("run {} with the right name", attach("NAME", config));
+    fix.extend(setup.running.iter().map(|running| format!(". {running}")));
+    let message =
+        format!("hushwire follows container {}, which runs no Alertmanager", selected.name());
+    Some(mistake(&message, fix))
+}
+
+fn not_selected(config: &Config, setup: &Setup, details: &Details) -> Check {
+    let name = details.name();
+    let netns = config.interface.netns.as_ref();
+    let place = match netns {
+        Some(netns) => format!("hushwire follows {netns}"),
+        None => "the interface is on the host: hushwire.netns names no container".to_owned(),
+    };
+
+    let mut fix = format!("run {}", attach(name, config));
+    if !details.state.running {
+        fix += ", and deploy the container again";
+    }
+    if let Some(Netns::Container(followed)) = netns
+        && let Selector::Name(expected) = &followed.which
+        && followed.which.compose_service().is_none()
+        && setup.selected.is_none()
+        && details.service().is_some()
+    {
+        fix += &format!(". Or add `container_name: {expected}` to its service, and deploy it");
+    }
+    mistake(&format!("container {name} starts through the launcher, but {place}"), fix)
+}
+
+/// Returns a failure if the container's definition keeps the member from starting, or from finding
+/// its address.
+fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Option<Check> {
+    let Container { details, launcher, .. } = member;
+    let name = details.name();
+    let has_failed = !details.state.error.is_empty();
+    let mount = |directory| {
+        let option = if details.service().is_some() { "-" } else { "--volume" };
+        add_line(details, &format!("{option} {directory}:{directory}:ro"), "volumes")
+    };
+
+    if has_failed && launcher.as_deref() == Some(Path::new(LAUNCHER)) {
+        if !member.mounts_launcher {
+            let message = format!("container {name} cannot start: it does not mount the launcher");
+            return Some(mistake(&message, mount(LAUNCHER_DIRECTORY)));
+        }
+        if setup.lacks_launcher {
+            let followed = config.interface.netns.as_ref().map(ToString::to_string);
+            let command =
+                attach_command(&followed.unwrap_or_else(|| format!("docker:{name}")), config);
+            let message = format!("container {name} cannot start: the host has no {LAUNCHER}");
+            return Some(mistake(
+                &message,
+                format!("run {command}, and deploy the container again"),
+            ));
+        }
+    }
+    if !member.finds_addresses {
+        let message = format!(
+            "container {name} does not mount the host's {STATE_DIRECTORY}, where the launcher finds its addresses"
+        );
+        return Some(mistake(&message, mount(STATE_DIRECTORY)));
+    }
+    if has_failed {
+        let error = details.state.error.replace(char::is_control, " ");
+        let fix = "correct that in the file that creates it, and deploy it again";
+        return Some(mistake(&format!("container {name} cannot start: {error}"), fix));
+    }
+
+    // Report a missing `--config.file` only if all flags are visible. A script or an `@file` may
+    // add it.
+    let command = details.command();
+    let is_direct =
+        command.first().is_some_and(|first| Some(Path::new(first)) == launcher.as_deref());
+    let may_be_config = |word: &String| word.contains("--config.file") || word.starts_with('@');
+    (details.state.restarting && is_direct && !command.iter().any(may_be_config)).then(|| {
+        let status = details.state.exit_code;
+        let message = format!(
+            "container {name} exits with status {status}, and gives Alertmanager no --config.file"
+        );
+        let fix = "a new entrypoint drops the image's default flags: pass --config.file and --storage.path as \
+            the container's command, and deploy it again";
+        mistake(&message, fix)
+    })
+}
+
+/// Returns findings about a working member's container that could cause trouble at its next boot,
+/// stop or replacement.
+fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
+    let details = &member.details;
+    let name = details.name();
+    let is_service = details.service().is_some();
+    let note = |problem: &str| Check::note(format!("container {name} {problem}"));
+    let warning = |problem: &str| {
+        Check::warning(Cause::ContainerSetup, &format!("container {name} {problem}"))
+    };
+
+    let mut risks = Vec::new();
+    if let Some(file) = &setup.example_configuration {
+        let problem =
+            format!("runs with the image's own {}, which pages nobody", shell::quote(file));
+        risks.push(warning(&problem).with_fix("mount your configuration there"));
+    }
+    if let Some(storage) = &member.ephemeral_storage {
+        let problem = format!("loses its storage, {}, when it is replaced", shell::quote(storage));
+        risks.push(warning(&problem).with_fix("mount a named volume there"));
+    } else if let Some(volume) = &member.anonymous_volume {
+        let problem = "has its storage in an anonymous volume, which a new container may not get";
+        risks.push(note(problem).with_fix(format!("mount that volume by its name, {volume}")));
+    }
+    if !details.is_on_host_network() && !details.is_swarm_task() && !details.publishes_any() {
+        let problem = "publishes no port, so only its networks reach its API";
+        let fix = "unless a proxy serves it, publish port 9093 for each Prometheus";
+        risks.push(note(problem).with_fix(fix));
+    }
+    if member.stops_too_fast && details.shows_stop_timeout() {
+        let line = if is_service {
+            format!("stop_grace_period: {STOP_TIMEOUT}s")
+        } else {
+            format!("--stop-timeout {STOP_TIMEOUT}")
+        };
+        let problem = "may be killed at a stop before it has saved its silences";
+        risks.push(note(problem).with_fix(add_line(details, &line, "service")));
+    }
+    if is_service && !details.is_swarm_task() && !details.has_restart_policy() {
+        let problem = "has no restart policy, so Docker does not start it at a boot";
+        risks.push(note(problem).with_fix(add_line(details, "restart: always", "service")));
+    }
+    if config.interface.netns.is_some() && member.launcher.is_some() && !member.waits {
+        let problem =
+            "waits only 2 s for its interface, so at a boot it may start alone and page twice";
+        let fix = "add --wait=30 after `hushwire exec`, and deploy it again";
+        risks.push(warning(problem).with_fix(fix));
+    }
+    risks
+}
+
+/// Returns the finding for a bad `--volumes-from`. Its fix keeps the storage.
+fn bad_reference(VolumesFrom { name, reference, replacement }: &VolumesFrom) -> Check {
+    let mut fix = "on one machine at a time, two minutes apart, remove it without its volumes, and create it again without \
+        --volumes-from."
+        .to_owned();
+    if !replacement.is_empty() {
+        fix += &format!(" These options keep its storage:\n    {}", replacement.join(" \\\n    "));
+    }
+
+    let failure = Check::failed_here(Cause::VolumesFrom, &reference.describe(name))
+        .with_fix(format!("{fix}\nThe steps are under {GUIDE}"));
+    match reference {
+        BadReference::Itself => failure,
+        BadReference::Deleted => failure.into_warning(),
+    }
+}
+
+fn mistake(message: &str, fix: impl Into<String>) -> Check {
+    Check::failed_here(Cause::ContainerSetup, message).with_fix(fix)
+}
+
+/// Returns the fix for a missing line. `section` is where a Compose file has it.
+fn add_line(container: &Details, line: &str, section: &str) -> String {
+    let place = match container.service() {
+        Some(_) => format!("to its {section} in the Compose file"),
+        None => "where it is created".to_owned(),
+    };
+    format!("add this {place}, and deploy it again:\n    {line}")
+}
+
+fn attach(container: &str, config: &Config) -> String {
+    attach_command(&format!("docker:{container}"), config)
+}
+
+fn attach_command(netns: &str, config: &Config) -> String {
+    let mut command = format!("hushwire attach {}", shell::quote(netns));
+    if !config.has_default_name() {
+        command += &format!(" --config {}", shell::quote(&config.path));
+    }
+    format!("`{command}`")
+}

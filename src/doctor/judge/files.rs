@@ -1,0 +1,50 @@
+//! The rules for Alertmanager's own files. It starts and pages without access to its storage, and
+//! notices only when it tries to save.
+
+use super::check::Check;
+use crate::cause::Cause;
+use crate::doctor::facts::alertmanager::{Access, Files, Storage};
+use crate::text::shell;
+
+const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
+    users: in a container, delete cap_drop, or add that to cap_add. Or give that directory to root";
+
+/// `is_supervised` is true under `hushwire run`, which changes Alertmanager's user. An unwritable
+/// storage may then be our doing, so it is a failure.
+pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
+    let storage = files.storage.as_ref().map(storage);
+    let storage = storage.map(|check| if is_supervised { check } else { check.into_warning() });
+    let replaced = files.replaced_configuration.as_ref();
+    let replaced =
+        replaced.map(|path| Check::warning(Cause::ReplacedConfiguration, &shell::quote(path)));
+    storage.into_iter().chain(replaced).collect()
+}
+
+fn storage(Storage { path, access }: &Storage) -> Check {
+    let path = path.to_string_lossy().escape_debug().to_string();
+    let failure = Check::failed_here(Cause::UnwritableStorage, &path);
+    match access {
+        Access::Writable => Check::passed(format!(
+            "it can write its storage, {path} (permissions only; free space is not checked)"
+        )),
+        Access::Unknown => Check::skipped(format!("its storage, {path}, not checked: run this as root")),
+        Access::ReadOnly { is_in_container: true } => {
+            failure.with_fix("mount a writable volume there, and deploy the container again")
+        }
+        Access::ReadOnly { is_in_container: false } => failure.with_fix(
+            "it is read-only: check its mount, or add it to the unit's ReadWritePaths= and restart the unit",
+        ),
+        Access::DeniedToRoot => failure.with_fix(ROOT_FIX),
+        Access::DeniedToDynamicUser => {
+            failure.with_fix("with DynamicUser=, the storage must be the unit's StateDirectory=")
+        }
+        Access::DeniedToUser { uid, on_host } => {
+            let mut fix = format!("make that directory writable for its user, which has the uid {uid} on this host");
+            if let Some(path) = on_host {
+                fix += &format!(":\n    chown {uid} {}", shell::quote(path));
+            }
+            failure.with_fix(fix)
+        }
+        Access::Unwritable => failure,
+    }
+}

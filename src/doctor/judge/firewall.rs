@@ -1,0 +1,202 @@
+//! The advice for a host firewall that drops gossip. Following it once must be enough, for TCP and
+//! UDP alike, and must open no more than gossip needs.
+
+use super::check::Check;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
+use crate::doctor::facts::ruleset::{Direction, Packet};
+use crate::health::status::Status;
+
+/// How to let overlay traffic pass a firewall.
+pub(super) struct OverlayFix {
+    pub(super) text: String,
+    /// True if the text quotes the rule that drops the traffic. That is a finding, so no deployment
+    /// may replace it.
+    quotes_rule: bool,
+}
+
+impl OverlayFix {
+    /// Makes this the fix of a failure, after the words `before`.
+    pub(super) fn add_to(self, failure: Check, before: &str) -> Check {
+        let steps = format!("{before}{}", self.text);
+        if self.quotes_rule { failure.with_fix(steps) } else { failure.with_host_fix(steps) }
+    }
+}
+
+/// Returns the rule to add. `machine` names the peer that needs it, or is `None` for this machine.
+pub(super) fn overlay_fix(
+    facts: &Facts,
+    status: &Status,
+    firewalls: &Firewalls,
+    machine: Option<&str>,
+    direction: Direction,
+) -> OverlayFix {
+    let opening = Opening::new(facts, status, direction);
+    if let Some(machine) = machine {
+        let text = format!(
+            "allow {} on {machine}: `{}`, or first in the chain of nftables `{}`. `hushwire doctor` \
+             there prints the exact fix for its firewall",
+            opening.subject(),
+            opening.rule(&Tool::Ufw { has_deny_rules: false }),
+            opening.rule(&Tool::Nftables),
+        );
+        return OverlayFix { text, quotes_rule: false };
+    }
+
+    let exemption = address_rule_fix(facts, firewalls, &opening);
+    let quotes_rule = exemption.is_some();
+    let mut text = exemption.unwrap_or_else(|| opening.advice(firewalls.of(direction), "here"));
+
+    // One drop hides the next, so also cover each direction that denies by default.
+    for direction in quotes_rule.then_some(direction).into_iter().chain([direction.opposite()]) {
+        let mut denying = firewalls.of(direction).to_vec();
+        denying.retain(|firewall| firewall.denies_by_default);
+        if !denying.is_empty() {
+            let advice = Opening { direction, ..opening }.advice(&denying, "here");
+            text += &format!("\nIf you have not yet, also {advice}");
+        }
+    }
+    OverlayFix { text, quotes_rule }
+}
+
+/// Returns advice for `peers` that answer only over TCP. Either end may drop UDP, and only
+/// this machine's firewall is known.
+pub(super) fn udp_fix(
+    facts: &Facts,
+    status: &Status,
+    firewalls: &Firewalls,
+    peers: &str,
+) -> String {
+    let place = format!("on {peers} and here");
+    let advice = Opening::new(facts, status, Direction::In).advice(&firewalls.inbound, &place);
+    let guide = match facts.deployment.is_host() {
+        true => "\"Firewall rules\" in /usr/share/doc/hushwire/network/README.md",
+        false => "\"Firewall rules\" in config/network/README.md",
+    };
+    format!("{advice}\nFor a machine with another firewall, see {guide}")
+}
+
+/// Returns advice with the rule that lets the tunnel's datagrams leave for a port.
+pub(super) fn underlay_fix(firewalls: &[Firewall], port: u16) -> String {
+    let rule =
+        |tool: &Tool| format!("`{}`{}", tool.underlay_rule(port), tool.placement(Direction::Out));
+    format!("allow it with {}", tools(firewalls).map(rule).collect::<Vec<_>>().join("; also with "))
+}
+
+/// The overlay traffic that a firewall must allow.
+struct Opening<'a> {
+    direction: Direction,
+    /// A peer's interface is assumed to have this name too: machines usually share one file.
+    interface: &'a str,
+    /// The gossip port, unless `[filter]` makes it safe to allow the whole interface.
+    port: Option<u16>,
+}
+
+impl<'a> Opening<'a> {
+    fn new(facts: &Facts, status: &'a Status, direction: Direction) -> Self {
+        let has_filter = status.interface.filter.is_some()
+            || status.peers.iter().all(|peer| peer.allow.is_some());
+        let port = facts.config.as_ref().map(|config| config.gossip_port()).filter(|_| !has_filter);
+        Self { direction, interface: &status.interface.name, port }
+    }
+
+    fn subject(&self) -> String {
+        let interface = self.interface;
+        self.port.map_or(interface.to_owned(), |port| format!("port {port} on {interface}"))
+    }
+
+    fn rule(&self, tool: &Tool) -> String {
+        tool.rule(self.direction, self.interface, self.port)
+    }
+
+    /// Returns a sentence and the lines to copy for each firewall. `place` names the machines.
+    fn advice(&self, firewalls: &[Firewall], place: &str) -> String {
+        let steps = tools(firewalls).map(|tool| {
+            let placement = tool.placement(self.direction);
+            format!("allow {} {place}{placement}:\n{}", self.subject(), self.rule(tool))
+        });
+        steps.collect::<Vec<_>>().join("\nAlso ")
+    }
+}
+
+/// Returns the tool of each firewall, or nftables if none was found.
+fn tools(firewalls: &[Firewall]) -> impl Iterator<Item = &Tool> {
+    let fallback = firewalls.is_empty().then_some(&Tool::Nftables);
+    firewalls.iter().map(|firewall| &firewall.tool).chain(fallback)
+}
+
+/// Returns advice that quotes a rule of this machine, if one drops the overlay's addresses. An
+/// added accept does not help against it: it comes too late, or does not last.
+fn address_rule_fix(facts: &Facts, firewalls: &Firewalls, opening: &Opening<'_>) -> Option<String> {
+    let Opening { direction, interface, .. } = *opening;
+    let config = facts.config.as_ref()?;
+    let own = config.own_address()?;
+
+    let mut peers = config.peers.iter().filter_map(|peer| config.address_of(peer));
+    let (chain, rule) = peers.find_map(|peer| {
+        let (source, destination) =
+            if direction == Direction::In { (peer, own) } else { (own, peer) };
+        let port = config.gossip_port();
+        firewalls.rules.find_drop(&Packet { direction, interface, source, destination, port })
+    })?;
+    let [chain, rule] = [chain, rule].map(|text| text.replace(char::is_control, " "));
+    Some(format!(
+        "this rule in the chain {chain} drops the overlay's addresses:\n{rule}\n\
+         Exempt {interface} in that rule, and in any like it for UDP. If a program such as \
+         Tailscale restores the rule at each start, choose other overlay addresses instead"
+    ))
+}
+
+impl Tool {
+    /// Returns the lines that let the interface's packets pass. Without a port, they open the whole
+    /// interface, which is safe only if `[filter]` lets nothing else through.
+    fn rule(&self, direction: Direction, interface: &str, port: Option<u16>) -> String {
+        let is_in = direction == Direction::In;
+        match self {
+            Self::Ufw { has_deny_rules } => {
+                let position = if *has_deny_rules { "prepend " } else { "" };
+                let direction = if is_in { "in" } else { "out" };
+                let port = port.map_or(String::new(), |port| format!(" to any port {port}"));
+                format!("ufw {position}allow {direction} on {interface}{port}")
+            }
+            // The firewalld zone that our package ships allows only gossip and ping.
+            Self::Firewalld => {
+                let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
+                format!("{add}={interface}\nfirewall-cmd --reload")
+            }
+            Self::Iptables(command) => {
+                let chain = if is_in { "INPUT -i" } else { "OUTPUT -o" };
+                let insert = format!("{command} -I {chain} {interface}");
+                let Some(port) = port else { return format!("{insert} -j ACCEPT") };
+                let accept = |protocol| format!("{insert} -p {protocol} --dport {port} -j ACCEPT");
+                ["tcp", "udp"].map(accept).join("\n")
+            }
+            Self::Nftables => {
+                let name = if is_in { "iifname" } else { "oifname" };
+                let port = port.map(|port| format!("meta l4proto {{ tcp, udp }} th dport {port} "));
+                format!("{name} \"{interface}\" {}accept", port.unwrap_or_default())
+            }
+        }
+    }
+
+    /// Returns the rule that lets the tunnel's datagrams leave this machine for a port.
+    fn underlay_rule(&self, port: u16) -> String {
+        match self {
+            Self::Ufw { has_deny_rules: true } => format!("ufw prepend allow out {port}/udp"),
+            Self::Ufw { has_deny_rules: false } => format!("ufw allow out {port}/udp"),
+            Self::Iptables(command) => {
+                format!("{command} -I OUTPUT -p udp --dport {port} -j ACCEPT")
+            }
+            Self::Firewalld | Self::Nftables => format!("udp dport {port} accept"),
+        }
+    }
+
+    /// Returns a clause that says where a rule belongs, unless its command takes care of that.
+    fn placement(&self, direction: Direction) -> String {
+        match self {
+            Self::Ufw { .. } | Self::Firewalld => String::new(),
+            Self::Iptables(_) => ", and save your rules so that this survives a reboot".to_owned(),
+            Self::Nftables => format!(", first in the {} chain of nftables", direction.hook()),
+        }
+    }
+}

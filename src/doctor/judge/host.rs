@@ -1,0 +1,254 @@
+//! The rules for this machine: hushwire itself, its configuration, keys, interface and firewall
+//! table, and the clock.
+
+use ipnet::IpNet;
+
+use super::check::{Check, THIS_MACHINE};
+use super::{containers, supervisor};
+use crate::cause::{Cause, Context};
+use crate::config::Errors;
+use crate::control::uapi::ClientError;
+use crate::deployment::{Advice, Deployment};
+use crate::doctor::facts::host::{ContainerId, Host, PresharedKeys, Table};
+use crate::doctor::facts::{Daemon, Facts, Observations};
+use crate::health::state::DaemonState;
+use crate::health::status::{ConfigurationStatus, InterfaceStatus, Refusal, Status};
+use crate::health::warning::{Kind, Warning};
+use crate::text::wrap::duration;
+
+pub(crate) const RUNS_IN_CONTAINER: &str = "hushwire runs in a container, and not on this host";
+const NO_FILE_FIX: &str = "copy the shared file there, or name another file with --config. If there is none yet, \
+    create it with `hushwire init`, as the README shows";
+
+/// Returns the failure for a command that was typed on the host, although the tunnel is in a
+/// container.
+pub(super) fn runs_in_container(container: &ContainerId) -> Check {
+    Check::diagnosed(Cause::NotRunning, RUNS_IN_CONTAINER, exec_fix(container))
+}
+
+pub(crate) fn exec_fix(ContainerId { engine, id }: &ContainerId) -> String {
+    format!("put `{engine} exec {id:.12}` in front of this command")
+}
+
+/// Checks a machine on which hushwire does not answer.
+pub(super) fn stopped(facts: &Facts, error: &ClientError, seen: &Observations) -> Vec<Check> {
+    let host = &seen.host;
+    if seen.supervisor.as_ref().is_some_and(|supervisor| supervisor.is_unprivileged) {
+        return vec![Check::failed_here(Cause::NotRoot, "")];
+    }
+    let ClientError::NotRunning { interface, start, .. } = error else {
+        return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
+    };
+    if let Some(obstacle) = start_obstacle(facts, host) {
+        return vec![obstacle];
+    }
+
+    let failure = if seen.supervisor.is_some() {
+        Check::described(Cause::NotRunning, supervisor::NOT_STARTED)
+    } else if matches!(host.table, Table::Missing) {
+        Check::failed_here(Cause::Unprotected, "")
+    } else {
+        Check::failed_here(Cause::NotRunning, interface).with_host_fix(format!(
+            "start it with `{start}`, or name another interface with --interface{}",
+            host.systemd_hint
+        ))
+    };
+
+    let mut checks = vec![failure];
+    checks.extend(unreadable_table(host));
+    checks.extend(facts.conflicts.iter().map(conflict));
+    checks
+}
+
+/// Returns the first reason why hushwire cannot start at all.
+fn start_obstacle(facts: &Facts, host: &Host) -> Option<Check> {
+    // The file's errors prevent a start only if there is no last good configuration.
+    if let (Some(errors), None) = (&facts.errors, &facts.config) {
+        return Some(invalid_file(errors));
+    }
+    if let Some(error) = &host.tun_error {
+        return Some(
+            Check::failed_here(Cause::NoTunDevice, error).with_host_fix(host.platform.tun_fix()),
+        );
+    }
+    match &host.table {
+        Table::Refused(error) => Some(Check::failed_here(Cause::NoNftables, error)),
+        // A permission error for an unprivileged user says nothing about the service.
+        Table::Denied if !host.is_unprivileged => Some(
+            Check::failed_here(Cause::NoNetAdmin, "")
+                .with_host_fix(host.platform.net_admin_fix(true)),
+        ),
+        _ => None,
+    }
+}
+
+/// Checks a running hushwire and its machine.
+pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Vec<Check> {
+    let status = &daemon.state;
+    let host = &seen.host;
+    let mut checks = vec![version(status)];
+
+    if let Some(loaded) = &status.configuration {
+        checks.push(file(facts, loaded, host));
+        checks.extend(conflicts(facts, status));
+        checks
+            .extend(host.disabled_unit.iter().map(|unit| Check::warning(Cause::NotEnabled, unit)));
+        checks.extend(
+            loaded.unsaved.iter().map(|reason| Check::failed_here(Cause::NoFallback, reason)),
+        );
+        checks.extend(preshared_keys(&host.preshared_keys));
+    }
+    if facts.public_key.as_ref().is_some_and(|key| *key != status.interface.public_key) {
+        checks.push(Check::failed_here(Cause::KeyNotReloaded, ""));
+    }
+    checks.push(interface(facts, &status.interface, seen));
+
+    if status.configuration.is_some() {
+        checks.push(table(facts, host));
+    }
+    for setting in &host.missing_forwarding {
+        let fix = sysctl_fix(&format!("{setting}=1"), &facts.deployment);
+        checks.push(Check::failed_here(Cause::NoForwarding, setting).with_fix(fix));
+    }
+    checks.push(match host.clock_step {
+        None => Check::passed("the clock was not set back since the configuration was loaded"),
+        Some(step) => Check::failed_here(Cause::ClockSetBack, &duration(step.as_secs_f64())),
+    });
+    if let Some(error) = &daemon.cluster_error {
+        checks.push(Check::skipped(format!("the other machines' reports not checked: {error}")));
+    }
+    checks
+}
+
+/// Returns how to apply a setting such as `net.ipv4.ip_forward=1`, which each container has its own
+/// copy of.
+pub(crate) fn sysctl_fix(setting: &str, deployment: &Deployment) -> String {
+    Advice::SetSysctl(setting).or(deployment, format!("run `sysctl {setting}`"))
+}
+
+fn version(status: &Status) -> Check {
+    let version = &status.version;
+    let age = duration(status.time - status.started);
+    let check = Check::passed(format!(
+        "hushwire {version} has run for {age} since its last start or reload"
+    ));
+    match env!("CARGO_PKG_VERSION") {
+        installed if installed == version => check,
+        installed => check.with_fix(format!("this binary is {installed}: a restart applies it")),
+    }
+}
+
+/// Checks that the file is valid and loaded.
+fn file(facts: &Facts, loaded: &ConfigurationStatus, host: &Host) -> Check {
+    if let Some(errors) = &facts.errors {
+        return invalid_file(errors);
+    }
+    if loaded.problem.is_some() {
+        return Check::failed_here(Cause::RolledBack, "");
+    }
+    match (loaded.last_refusal(), &host.drift) {
+        (Some(Refusal::Delayed(reason)), _) => Check::failed_here(Cause::ReloadDelayed, reason),
+        (Some(Refusal::Final(reason)), _) => Check::failed_here(Cause::ReloadRefused, reason),
+        (None, Some(revoked)) => Check::failed_here(Cause::NotReloaded, revoked),
+        (None, None) => {
+            Check::passed(format!("{} has no errors, and is loaded", loaded.path.display()))
+        }
+    }
+}
+
+/// Returns the failure for an invalid file, with its first error.
+fn invalid_file(errors: &Errors) -> Check {
+    let text = errors.to_string();
+    let problem = text.lines().next().unwrap_or_default();
+    let failure = |detail: &str| Check::failed_here(Cause::InvalidFile, detail);
+    match errors.first_hint() {
+        _ if errors.is_missing_file() => failure(problem).with_host_fix(NO_FILE_FIX),
+        Some(hint) => failure(&format!("{problem}: {hint}")),
+        None => failure(problem),
+    }
+}
+
+/// Returns the conflicts of the file with this machine, and the warnings of the running hushwire.
+fn conflicts(facts: &Facts, status: &DaemonState) -> Vec<Check> {
+    // The checks of Alertmanager and of the interface say more about these.
+    let has_own_check = |warning: &&Warning| {
+        matches!(warning.kind, Kind::Outside(_)) || status.interface.is_down_because_of(warning)
+    };
+    let (no_socket_list, others): (Vec<_>, Vec<_>) = facts
+        .conflicts
+        .iter()
+        .chain(&status.warnings)
+        .filter(|warning| !has_own_check(warning))
+        .partition(|warning| warning.kind == Kind::NoSocketList);
+
+    let warning = no_socket_list.first().map(|_| Check::warning(Cause::NoSocketList, ""));
+    others.into_iter().map(conflict).chain(warning).collect()
+}
+
+fn conflict(warning: &Warning) -> Check {
+    let cause =
+        if warning.kind == Kind::NoContainer { Cause::NoContainer } else { Cause::Conflict };
+    Check::failed_here(cause, &warning.text)
+}
+
+fn preshared_keys(keys: &PresharedKeys) -> Option<Check> {
+    match keys {
+        PresharedKeys::Current => None,
+        PresharedKeys::Unknown => {
+            Some(Check::skipped("preshared keys not checked: hushwire did not respond"))
+        }
+        PresharedKeys::Stale(peers) => {
+            let peers = peers.join(" and ");
+            Some(Check::failed(
+                Cause::PresharedKeyNotReloaded,
+                Context::between(THIS_MACHINE, &peers),
+            ))
+        }
+    }
+}
+
+fn interface(facts: &Facts, interface: &InterfaceStatus, seen: &Observations) -> Check {
+    if !interface.attached {
+        let fix = containers::detached_fix(facts, &seen.host);
+        return Check::failed_here(Cause::NoInterface, &interface.detail)
+            .with_host_fix(fix.as_deref().unwrap_or("hushwire retries by itself"))
+            .with_footnote(containers::candidates(facts, &seen.containers));
+    }
+
+    let list = |prefixes: &[IpNet]| {
+        prefixes.iter().map(|prefix| prefix.addr().to_string()).collect::<Vec<_>>().join(" and ")
+    };
+    let mut message = format!("{} is up with {}", interface.name, list(&interface.address));
+    if !interface.missing.is_empty() {
+        message += &format!(", without {}: IPv6 is disabled", list(&interface.missing));
+    }
+    Check::passed(message)
+}
+
+fn table(facts: &Facts, host: &Host) -> Check {
+    if !facts.allows_gossip() {
+        return Check::failed_here(Cause::FilterBlocksGossip, "");
+    }
+    if matches!(host.table, Table::Missing) {
+        return Check::failed_here(Cause::NoFirewallTable, "");
+    }
+    if let Some(skipped) = unreadable_table(host) {
+        return skipped;
+    }
+
+    let check = Check::passed("the firewall table is installed");
+    match facts.config.as_ref().and_then(|config| config.proposal(&host.other_addresses)) {
+        Some(advice) => check.with_fix(format!("to cover machines that the file lacks: {advice}")),
+        None => check,
+    }
+}
+
+fn unreadable_table(host: &Host) -> Option<Check> {
+    let reason = match &host.table {
+        Table::Installed | Table::Missing => return None,
+        Table::Denied if host.is_unprivileged => "run this as root",
+        Table::Denied => "this process cannot read it without CAP_NET_ADMIN",
+        Table::Refused(error) | Table::Unreadable(error) => error,
+    };
+    Some(Check::skipped(format!("firewall not checked: {reason}")))
+}

@@ -1,0 +1,138 @@
+//! Compares Alertmanager's member list with the configuration, and says why a reachable peer's
+//! member is missing.
+//!
+//! Two members do not join if their labels differ, if only one uses TLS, or if they have the same
+//! name. We cannot see a remote member's flags, but each of these causes shows in how its gossip
+//! port responds.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use super::check::{Check, THIS_MACHINE};
+use super::{firewall, launcher};
+use crate::alertmanager::flags::parse_address;
+use crate::alertmanager::observe::observed::stale;
+use crate::cause::{Cause, Context};
+use crate::config::model::Config;
+use crate::doctor::facts::alertmanager::Member;
+use crate::doctor::facts::gossip::{Missing, Response};
+use crate::doctor::facts::{Facts, Observations};
+
+pub(super) fn checks(
+    facts: &Facts,
+    config: &Config,
+    seen: &Observations,
+    member: &Member,
+) -> Vec<Check> {
+    let (Some(roll_call), Some(listed)) = (&seen.gossip.roll_call, &member.listed) else {
+        return Vec::new();
+    };
+
+    let mut checks = Vec::new();
+    for machine in stale(listed).iter().filter_map(|address| machine_at(config, address.ip())) {
+        checks.push(Check::failed_here(Cause::StaleMember, &machine));
+    }
+    // While a peer is unhealthy, an unknown address may be that peer's.
+    if roll_call.has_all_peers {
+        let addresses: BTreeSet<_> = listed.iter().map(|(address, _)| *address).collect();
+        for unknown in addresses.iter().filter(|address| machine_at(config, address.ip()).is_none())
+        {
+            checks.push(Check::failed_here(Cause::UnknownMember, &unknown.to_string()));
+        }
+    }
+
+    checks.extend(roll_call.missing.iter().map(|missing| explain_missing(facts, member, missing)));
+    if let Some(error) = &roll_call.error {
+        checks.push(Check::skipped(format!("members not checked: {error}")));
+    } else if roll_call.missing.is_empty() && !roll_call.present.is_empty() {
+        let present = roll_call.present.join(", ");
+        checks.push(Check::passed(format!("its cluster has every healthy peer: {present}")));
+    }
+
+    if !roll_call.reached_by_udp.is_empty() {
+        checks.push(Check::passed(format!(
+            "UDP gossip reaches {}",
+            roll_call.reached_by_udp.join(", ")
+        )));
+    }
+    if let Some(status) = facts.status().filter(|_| !roll_call.udp_blocked.is_empty()) {
+        let peer = &roll_call.udp_blocked.join(", ");
+        let failure = Check::failed(Cause::NoUdpGossip, Context { peer, ..Context::default() });
+        checks.push(failure.with_host_fix(firewall::udp_fix(facts, status, &seen.firewalls, peer)));
+    }
+    checks
+}
+
+/// Returns the failure for a member that the local one does not list.
+fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
+    let Missing { name: peer, address, here, there, has_no_label } = missing;
+    let failure =
+        |cause, detail: &str| Check::failed(cause, Context { machine: THIS_MACHINE, peer, detail });
+
+    match (here, there) {
+        (Response::Tls, Response::Tls) => failure(
+            Cause::MissingMember,
+            "both gossip over TLS, so compare their certificates and cluster labels",
+        ),
+        (Response::Tls, Response::State(_) | Response::Closed) => failure(Cause::OneSidedTls, THIS_MACHINE),
+        (Response::State(_) | Response::Closed, Response::Tls) => failure(Cause::OneSidedTls, peer),
+        (Response::State(_), Response::Closed) => {
+            let detail = match member.label.as_str() {
+                "" => "none here, and it refuses gossip without one".to_owned(),
+                label if *has_no_label => format!("{label:?} here, and none there"),
+                label => format!("{label:?} here, which it refuses"),
+            };
+            failure(Cause::DifferentLabel, &detail)
+        }
+        // The peer accepts the label that we tried, and the local member rejects it. So the local
+        // member has a different label, which we cannot see.
+        (Response::Closed, Response::State(_)) => failure(Cause::DifferentLabel, ""),
+        (_, Response::State(name)) => {
+            if let Some(holder) = name.as_ref().and_then(|name| holder_of(member, name)) {
+                failure(Cause::DuplicateName, &holder)
+            } else if !lacks_peer_flag(member, *address) {
+                failure(Cause::MissingMember, "it accepts our gossip, and has not joined")
+            } else if member.is_in_container() {
+                let fix = launcher::fix(&facts.deployment, &member.starter);
+                failure(Cause::NotAPeer, &address.to_string())
+                    .with_fix(format!("restart the container. If that does not help, {fix}"))
+            } else {
+                failure(Cause::NotAPeer, &address.to_string())
+            }
+        }
+        (_, Response::Nothing) => {
+            failure(Cause::MissingMember, "its gossip port does not respond to a state request")
+                .with_fix(format!(
+                    "read Alertmanager's log on {peer}, and run `hushwire doctor` there: it may be \
+                     out of file descriptors, or another program may have the port"
+                ))
+        }
+        _ => failure(Cause::MissingMember, "").with_fix(
+            "compare --cluster.label and --cluster.tls-config of both. They log the reason with --log.level=debug",
+        ),
+    }
+}
+
+/// Describes the member of the local cluster that has this name.
+fn holder_of(member: &Member, name: &str) -> Option<String> {
+    let (address, _) =
+        member.listed.iter().flatten().find(|(_, listed)| listed == name.as_bytes())?;
+    let place = if *address == member.own { THIS_MACHINE } else { &address.to_string() };
+    Some(format!("{place}: {name:?}"))
+}
+
+/// Returns true if no `--cluster.peer` can refer to this address. A flag with a host name counts as
+/// a possible match.
+fn lacks_peer_flag(member: &Member, address: SocketAddr) -> bool {
+    let is_other = |flag: &String| parse_address(flag).is_some_and(|peer| peer != address);
+    member.flags.as_ref().is_some_and(|flags| flags.peers().iter().all(is_other))
+}
+
+/// Returns the name of the machine that has an overlay address; `None` if the configuration has no
+/// such machine.
+fn machine_at(config: &Config, ip: IpAddr) -> Option<String> {
+    match config.peers.iter().find(|peer| peer.allowed_ips.iter().any(|net| net.contains(&ip))) {
+        Some(peer) => Some(peer.name.clone().unwrap_or_else(|| ip.to_string())),
+        None => config.own_addresses().contains(&ip).then(|| THIS_MACHINE.to_owned()),
+    }
+}

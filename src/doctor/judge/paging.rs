@@ -1,0 +1,228 @@
+//! Finds what makes a complete cluster page twice or late: Alertmanager's configuration, its
+//! receivers and its alerts.
+//!
+//! hushwire cannot prevent any of these, and the operator may intend them. So they are warnings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::check::Check;
+use crate::alertmanager::flags::{START_DELAY, parse_duration};
+use crate::alertmanager::observe::api::Labels;
+use crate::cause::Cause;
+use crate::config::model::Config;
+use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
+use crate::text::wrap::duration;
+
+const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
+/// Alertmanager's defaults.
+const DEFAULT_PEER_TIMEOUT: Duration = Duration::from_secs(15);
+const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The size of a cluster.
+struct Size {
+    /// The members that the file expects, or that Alertmanager lists if those are more.
+    members: usize,
+    /// The number of expected members that Alertmanager does not list. That many failed peers in
+    /// its metrics need no warning.
+    absent: usize,
+}
+
+impl Size {
+    fn of(config: &Config, member: &Member) -> Self {
+        let listed: BTreeSet<_> =
+            member.listed.iter().flatten().map(|(address, _)| address.ip()).collect();
+        let peers = config.peers.iter().filter(|peer| peer.has_alertmanager);
+        let peers: Vec<_> = peers.filter_map(|peer| config.address_of(peer)).collect();
+        let absent = peers.iter().filter(|ip| !listed.contains(ip)).count();
+        Self { members: listed.len().max(peers.len() + 1), absent }
+    }
+}
+
+/// Returns the checks that need Alertmanager's API.
+pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) -> Vec<Check> {
+    let api = match &listening.api {
+        Ok(api) => api,
+        Err(reason) => {
+            let members = if member.listed.is_none() { ", members" } else { "" };
+            return vec![Check::skipped(format!(
+                "routes, receivers, alerts{members} and version not checked: its API {reason}"
+            ))];
+        }
+    };
+    let size = Size::of(config, member);
+    let unchecked = |what, error| Check::skipped(format!("{what} not checked: {error}"));
+
+    let mut checks = Vec::new();
+    checks.extend(start_delay(member, listening.age));
+    checks.extend(group_interval(member, &api.configuration, size.members));
+    match &api.metrics {
+        Ok(metrics) => {
+            checks.extend(failed_peers(metrics, size.absent));
+            checks.extend(failed_requests(metrics, listening.age));
+        }
+        Err(error) => checks.push(unchecked("failed peers and notifications", error)),
+    }
+    match &api.alerts {
+        Ok(alerts) => checks.extend(replica_label(alerts)),
+        Err(error) => checks.push(unchecked("alerts", error)),
+    }
+
+    if checks.is_empty() {
+        checks.push(Check::passed(describe_checked(member, listening.age)));
+    }
+    checks.push(Check::passed(format!("version {}", api.version)));
+    checks
+}
+
+/// Names what [`checks`] has ruled out. Other causes of duplicates are beyond it.
+fn describe_checked(member: &Member, age: Option<Duration>) -> String {
+    // A member that is absent counts as a failed peer too, but its address is not stale.
+    let checked = "it has no short group_interval, stale peer addresses, failed notifications or replica labels";
+    if member.flags.is_none() {
+        format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
+    } else if age.is_none() && member.duration(START_DELAY).is_some() {
+        format!("{checked}; not visible here: whether its {START_DELAY} has passed")
+    } else {
+        format!("{checked}, and no start delay")
+    }
+}
+
+fn start_delay(member: &Member, age: Option<Duration>) -> Option<Check> {
+    let left = member.duration(START_DELAY)?.checked_sub(age?)?;
+    Some(Check::warning(Cause::StartDelay, &duration(left.as_secs_f64())))
+}
+
+/// Warns if `group_interval` is no longer than the last member's wait for its turn to notify. The
+/// group is then flushed again during that wait, and the member sends an outdated notification.
+fn group_interval(member: &Member, configuration: &str, members: usize) -> Option<Check> {
+    let Some(interval) = shortest_group_interval(configuration) else {
+        return Some(Check::skipped("group_interval not checked: its API shows no route"));
+    };
+
+    let timeout = member.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
+    let wait = timeout.saturating_mul(u32::try_from(members).ok()?.checked_sub(1)?);
+    if members == 1 || interval > wait {
+        return None;
+    }
+
+    let assumption = match member.flags {
+        Some(_) => String::new(),
+        None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
+    };
+    let detail = format!(
+        "{} s, and the last of {members} members waits {} s for its turn{assumption}",
+        interval.as_secs_f64(),
+        wait.as_secs_f64()
+    );
+    Some(Check::warning(Cause::ShortGroupInterval, &detail))
+}
+
+/// Returns the shortest `group_interval` of all routes; `None` if there is no route.
+///
+/// No YAML parser is needed: the API serializes the loaded configuration itself, always with one
+/// key per line.
+fn shortest_group_interval(configuration: &str) -> Option<Duration> {
+    let mut lines = configuration.lines().skip_while(|line| *line != "route:");
+    lines.next()?;
+
+    let mut root = DEFAULT_GROUP_INTERVAL;
+    let mut children = Duration::MAX;
+    for line in lines.take_while(|line| line.is_empty() || line.starts_with(' ')) {
+        let Some((indent, value)) = line.split_once("group_interval: ") else { continue };
+        // `parse_duration` rejects days and longer units. Such an interval is long enough in any
+        // case.
+        let interval = parse_duration(value).unwrap_or(Duration::MAX);
+        if indent == "  " {
+            root = interval;
+        } else if indent.chars().all(|c| c == ' ' || c == '-') {
+            children = children.min(interval);
+        }
+    }
+    Some(root.min(children))
+}
+
+fn failed_peers(metrics: &Metrics, absent: usize) -> Option<Check> {
+    let detail = match metrics.failed_peers.checked_sub(absent)? {
+        0 => return None,
+        1 => "1 address".to_owned(),
+        count => format!("{count} addresses"),
+    };
+    Some(Check::warning(Cause::FailedPeers, &detail))
+}
+
+fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
+    if metrics.failed_requests.is_empty() {
+        return None;
+    }
+
+    let counts = metrics.failed_requests.iter();
+    let counts: Vec<_> =
+        counts.map(|(name, count)| format!("{count} to {}", name.escape_debug())).collect();
+    let ago = age.map(|age| format!(" {} ago", duration(age.as_secs_f64()))).unwrap_or_default();
+    let detail = format!("since its start{ago}: {}", counts.join(", "));
+    Some(Check::warning(Cause::FailingReceiver, &detail))
+}
+
+/// Warns of two alerts that are equal but for labels such as `replica` and `prometheus_replica`.
+fn replica_label(alerts: &[Labels]) -> Option<Check> {
+    let is_replica = |name: &str| name.trim_end_matches('_').rsplit('_').next() == Some("replica");
+
+    let mut seen = BTreeMap::new();
+    for labels in alerts {
+        let (replica, rest): (BTreeSet<_>, BTreeSet<_>) =
+            labels.iter().partition(|(name, _)| is_replica(name));
+        let Some(earlier) = seen.insert(rest, replica.clone()) else { continue };
+
+        if let Some((label, _)) = replica.symmetric_difference(&earlier).next() {
+            let name = labels.get("alertname").map_or("", String::as_str);
+            let detail = format!("{name:?} differ only in the label {}", label.escape_debug());
+            return Some(Check::warning(Cause::ReplicaLabel, &detail));
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortest_group_interval_is_that_of_any_route() {
+        for (route, seconds) in [
+            ("  receiver: a", 300),
+            ("  group_interval: 1h30m", 5400),
+            ("  group_interval: 1d\n  routes:\n  - group_interval: 10m", 600),
+            (
+                "  routes:\n  - receiver: a\n    routes:\n    - continue: false\n      group_interval: 10s",
+                10,
+            ),
+            ("  matchers:\n  - 'note=\"group_interval: 1s\"'", 300),
+        ] {
+            let text =
+                format!("global:\n  a: b\nroute:\n{route}\nreceivers:\n  group_interval: 1s\n");
+            assert_eq!(
+                shortest_group_interval(&text),
+                Some(Duration::from_secs(seconds)),
+                "{route}"
+            );
+        }
+        assert_eq!(shortest_group_interval(""), None);
+    }
+
+    #[test]
+    fn only_a_replica_label_makes_two_alerts_the_same() {
+        let warns = |alerts: [&[(&str, &str)]; 2]| {
+            let own = |(name, value): &(&str, &str)| (name.to_string(), value.to_string());
+            replica_label(&alerts.map(|labels| labels.iter().map(own).collect())).is_some()
+        };
+        for name in ["replica", "prometheus_replica", "__replica__"] {
+            assert!(warns([&[(name, "a")], &[(name, "b")]]), "{name}");
+            assert!(warns([&[(name, "a")], &[]]), "{name}");
+            assert!(!warns([&[(name, "a"), ("job", "a")], &[(name, "b"), ("job", "b")]]), "{name}");
+        }
+        for name in ["replicaset", "replica_name", "instance", "site"] {
+            assert!(!warns([&[(name, "a")], &[(name, "b")]]), "{name}");
+        }
+    }
+}

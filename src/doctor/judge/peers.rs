@@ -1,0 +1,249 @@
+//! The rules for each peer: its tunnel, its TCP fallback and its clock, and for the packets that
+//! this machine drops itself.
+
+use super::check::{Check, Subject, THIS_MACHINE};
+use super::host::sysctl_fix;
+use super::{endpoints, likely};
+use crate::cause::{Cause, Context};
+use crate::deployment::Deployment;
+use crate::doctor::facts::cluster_view::ClusterView;
+use crate::doctor::facts::tunnels::{
+    Drops, NoPings, PING_COUNT, PeerProbe, Traffic, Tunnel, Tunnels,
+};
+use crate::doctor::facts::{Daemon, Facts, Observations};
+use crate::health::cluster::GossipPort;
+use crate::health::state::Fallback;
+use crate::health::status::{PeerStatus, Status};
+use crate::text::wrap::duration;
+
+/// The largest difference between two clocks without a warning, in seconds: Alertmanager's default
+/// peer timeout.
+const MAX_CLOCK_OFFSET: f64 = 15.0;
+
+/// Returns the section of one peer. `diagnoses` are the failures that the reports put there.
+pub(super) fn checks(
+    facts: &Facts,
+    daemon: &Daemon,
+    seen: &Observations,
+    view: &ClusterView,
+    probe: &PeerProbe,
+    diagnoses: Vec<Check>,
+) -> Vec<Check> {
+    let peer = &probe.peer;
+    let mut checks = match &probe.tunnel {
+        Tunnel::Connecting => {
+            vec![Check::skipped("not checked: the first handshake is in progress")]
+        }
+        Tunnel::Misrouted(address) => vec![failure(Cause::Misrouted, peer, &address.to_string())],
+        Tunnel::Silent(paths) => {
+            let failures = paths.iter().flatten().map(|fault| endpoints::check(peer, fault));
+            failures
+                .map(|failure| likely::explain(failure, facts, &seen.tunnels.underlay))
+                .collect()
+        }
+        Tunnel::Diagnosed => Vec::new(),
+        Tunnel::Up { spare_faults, traffic } => {
+            let mut checks = vec![up(facts, &daemon.state, view, peer)];
+            checks.extend(endpoints::spare(peer, spare_faults));
+            checks.extend(traffic.iter().flat_map(|traffic| through_tunnel(probe, traffic)));
+            checks
+        }
+    };
+    checks.extend(diagnoses);
+
+    // Advice about the path would mislead while this machine drops the packets itself.
+    if !probe.is_dropped_here {
+        checks.extend(tcp_fallback(daemon, probe));
+    }
+    checks.extend(clock(facts, view, probe));
+
+    let subject = Subject::Peer(peer.label().to_owned());
+    checks.into_iter().map(|check| check.about(subject.clone())).collect()
+}
+
+fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> Check {
+    if let Some(reason) = peer.tcp.reason() {
+        return Check::passed(format!("up by TCP, because {reason}"))
+            .with_fix(format!("for lower latency, {}", udp_advice(facts, status, peer)));
+    }
+
+    let age = duration(peer.last_heard.map_or(0.0, |time| status.time - time));
+    let check = Check::passed(format!("up, last datagram {age} ago"));
+    let files = view.direct_report(peer).zip(status.configuration.as_ref());
+    match files.filter(|(there, here)| there.configuration != here.hash) {
+        // A report has only the hash of the text. Even other settings would be no failure, because
+        // machines may have some of their own.
+        Some(_) if !matches!(facts.deployment, Deployment::Pod(_)) => check.with_fix(
+            "the text of its configuration file differs from ours, perhaps only in comments or layout",
+        ),
+        // In Kubernetes, each site renders its own file, and only the `[[peer]]` blocks must agree.
+        // A report lists only the machines that both ends know, so a shorter list means different
+        // blocks.
+        Some((there, _)) if there.peers.len() < status.peers.len() => {
+            check.with_fix("it has different peer blocks: give the chart the same peers at all sites")
+        }
+        _ => check,
+    }
+}
+
+/// Returns what would let UDP pass to a peer that uses the TCP fallback.
+fn udp_advice(facts: &Facts, status: &Status, peer: &PeerStatus) -> String {
+    let endpoint = peer.udp_endpoints().next();
+    let there = endpoint.and_then(|endpoint| endpoint.rsplit_once(':')).filter(|_| peer.tcp.to);
+    let there = there.map(|(_, port)| format!("UDP port {port} there"));
+    // Suggest opening our port only if this machine has an endpoint. Otherwise it is behind NAT.
+    let has_endpoint = facts.config.as_ref().is_some_and(|config| config.interface.has_endpoint);
+    let here = (peer.tcp.from && has_endpoint)
+        .then(|| format!("UDP port {} here", status.interface.listen_port));
+
+    let ports: Vec<_> = there.into_iter().chain(here).collect();
+    match &ports[..] {
+        [] if endpoint.is_some() || has_endpoint => "let UDP pass in between".to_owned(),
+        [] => "give one of the two an endpoint for UDP".to_owned(),
+        ports => format!("open {}, also in the firewalls on the path", ports.join(" and ")),
+    }
+}
+
+/// Returns what the probes through the tunnel show about packet loss, and about the largest gossip
+/// datagram.
+fn through_tunnel(probe: &PeerProbe, traffic: &Traffic) -> Vec<Check> {
+    let peer = &probe.peer;
+    if traffic.has_loss() {
+        return vec![packet_loss(probe, traffic)];
+    }
+    // If neither the pings nor the connection got a response, a diagnosis covers that.
+    if traffic.port == GossipPort::Dropped && traffic.replies().is_none() {
+        return Vec::new();
+    }
+
+    let skipped = |reason: &str| Check::skipped(format!("size not checked: {reason}"));
+    let Some(replies) = traffic.replies() else {
+        return vec![skipped(match &traffic.pings {
+            Ok(_) => "pings get no reply, and gossip needs none",
+            Err(NoPings::Filtered) if peer.allow.is_some() => {
+                "allow in its [[peer]] has no \"icmp\""
+            }
+            Err(NoPings::Filtered) => "[filter] has no \"icmp\"",
+            Err(NoPings::Denied) => {
+                "ping needs CAP_NET_RAW or net.ipv4.ping_group_range, of which a container has its own"
+            }
+            Err(NoPings::Failed(reason)) => reason,
+        })];
+    };
+
+    let mut checks = vec![if replies.has_large {
+        Check::passed("the largest gossip datagram passes")
+    } else if traffic.drops_large() {
+        Check::failed_here(Cause::LargeDatagrams, "")
+    } else {
+        skipped("too many pings get no reply")
+    }];
+    if replies.is_lossy() {
+        let note = Check::note(format!(
+            "{} of {PING_COUNT} pings got no reply: packet loss, or a rate limit for ICMP",
+            replies.missing()
+        ));
+        checks.push(note.with_fix(format!(
+            "`hushwire doctor` on {} measures the loss towards it",
+            peer.label()
+        )));
+    }
+    checks
+}
+
+fn packet_loss(probe: &PeerProbe, traffic: &Traffic) -> Check {
+    let mut detail = format!("{} datagrams from it during this check", traffic.lost_datagrams);
+    if let Some(replies) = traffic.replies() {
+        detail += &format!(", and {} % of pings", 100 * replies.missing() / PING_COUNT);
+    }
+    let failure = failure(Cause::PacketLoss, &probe.peer, &detail);
+    if probe.is_dropped_here {
+        failure.with_fix("first fix the drops on this machine")
+    } else {
+        failure
+    }
+}
+
+/// Returns why the TCP fallback does not work. That does not explain why UDP fails.
+fn tcp_fallback(daemon: &Daemon, probe: &PeerProbe) -> Vec<Check> {
+    let PeerProbe { peer, tcp_faults, tunnel, .. } = probe;
+    match daemon.state.fallback(peer) {
+        _ if !peer.up && tunnel.is_explained() => Vec::new(),
+        _ if !peer.up => tcp_faults.iter().map(|fault| endpoints::check(peer, fault)).collect(),
+        Some(Fallback::Down) => vec![endpoints::fallback(peer, tcp_faults)],
+        Some(Fallback::Connecting) => {
+            vec![Check::skipped("TCP fallback not checked: it is connecting")]
+        }
+        Some(Fallback::Up) | None => Vec::new(),
+    }
+}
+
+/// Compares a peer's clock with ours. Alertmanager assumes that they agree, and does not notice if
+/// they do not.
+///
+/// Returns `None` if either machine has no Alertmanager, or if the peer's failure already explains
+/// why its time is unknown.
+fn clock(facts: &Facts, view: &ClusterView, probe: &PeerProbe) -> Option<Check> {
+    let peer = &probe.peer;
+    if facts.configured(peer).is_some_and(|(config, block)| !config.gossips_with(block)) {
+        return None;
+    }
+    let Some(offset) = view.clock_offset(peer) else {
+        let reason = match view.direct_report(peer) {
+            Some(_) => "that needs hushwire 0.14 or later on both machines",
+            None => "it has sent no report",
+        };
+        return view
+            .is_healthy(probe)
+            .then(|| Check::skipped(format!("clock not checked: {reason}")));
+    };
+    if offset.abs() <= MAX_CLOCK_OFFSET {
+        return Some(Check::passed(format!(
+            "its clock is within {MAX_CLOCK_OFFSET} s of {THIS_MACHINE}'s"
+        )));
+    }
+
+    let side = if offset > 0.0 { "ahead of" } else { "behind" };
+    let detail = &format!("{} {side}", duration(offset.abs()));
+    let context = Context { machine: peer.label(), peer: THIS_MACHINE, detail };
+    Some(Check::failed(Cause::ClocksDiffer, context).into_warning())
+}
+
+fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
+    Check::failed(cause, Context { machine: THIS_MACHINE, peer: peer.label(), detail })
+}
+
+/// Returns a failure for each kind of drop on this machine that explains a peer's silence or packet
+/// loss.
+pub(super) fn local_drops(facts: &Facts, daemon: &Daemon, tunnels: &Tunnels) -> Vec<Check> {
+    if tunnels.drops.is_empty() {
+        let note = socket_drops_note(&daemon.state, tunnels.socket_drops);
+        return note.map(Check::note).into_iter().collect();
+    }
+
+    let failure = |Drops { cause, counter, rise, time, peers }: &Drops| {
+        let peer = &peers.join(" and ");
+        let time = duration(time.as_secs_f64());
+        let detail = &format!("{rise} in {time} ({counter}), while the tunnel to {peer} fails");
+        let context = Context { machine: THIS_MACHINE, peer, detail };
+
+        let failure = Check::failed(*cause, context);
+        if *cause != Cause::ReversePathFilter {
+            return failure;
+        }
+        let sysctl = sysctl_fix(likely::LOOSE_REVERSE_PATH, &facts.deployment);
+        failure.with_fix(format!("{}, or {sysctl}", cause.fix(context)))
+    };
+    tunnels.drops.iter().map(failure).collect()
+}
+
+/// Returns a note if the kernel has ever dropped datagrams at hushwire's sockets. The status counts
+/// those datagrams as packet loss of the peers that sent them.
+pub(crate) fn socket_drops_note(status: &Status, count: u64) -> Option<String> {
+    let port = status.interface.udp_port();
+    (count > 0).then(|| {
+        format!(
+            "the kernel of this machine has dropped {count} datagrams at UDP port {port} so far"
+        )
+    })
+}

@@ -1,0 +1,129 @@
+//! The rules for members outside the overlay, to which the others send plaintext, and for `strict`.
+
+use std::collections::BTreeSet;
+
+use super::check::Check;
+use crate::alertmanager::live_cluster::NextStep;
+use crate::cause::{Cause, Context};
+use crate::deployment::{Advice, Machine};
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::alertmanager::{
+    Alertmanager, Member, State, Stray, StrayState, Strict, StrictRule,
+};
+use crate::text;
+
+/// Returns a failure for each member outside the overlay. The live ones share a single failure
+/// while this machine's member is in their cluster, because they share its next step.
+pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
+    let member = alertmanager.member.as_ref();
+    let is_in_live_cluster =
+        matches!(member, Some(Member { state: State::Absent(Some(NextStep::Member(_))), .. }));
+    let (cluster, others): (Vec<_>, Vec<_>) =
+        alertmanager.strays.iter().partition(|stray| is_in_live_cluster && stray.may_be_live());
+
+    let mut checks = Vec::new();
+    if !cluster.is_empty() {
+        // Also ask the strays whether they use TLS. If the local member listens on a single address
+        // outside the overlay, we have not found its process, and do not know its flags.
+        let may_be_encrypted = member.is_some_and(Member::has_tls)
+            || alertmanager.strays.iter().any(Stray::may_be_encrypted);
+        let place = if may_be_encrypted { "outside the overlay" } else { "in plaintext" };
+        let names: BTreeSet<_> = cluster.iter().map(|stray| stray.label()).collect();
+        checks.push(Check::failed_here(
+            Cause::NotMigrated,
+            &format!("still {place}: {}", text::list(names)),
+        ));
+    }
+    for stray in others {
+        let is_own = member.is_some_and(|member| member.advertised == Some(stray.address));
+        let cause = if is_own { Cause::NotMigrated } else { Cause::StrayMember };
+        checks.push(failure(facts, &alertmanager.strict, stray, cause));
+    }
+    checks
+}
+
+fn failure(facts: &Facts, strict: &Strict, stray: &Stray, cause: Cause) -> Check {
+    let Stray { address, machine, state } = stray;
+    let detail = machine.as_ref().map_or(address.to_string(), |name| format!("{address} ({name})"));
+    let context =
+        Context { machine: machine.as_deref().unwrap_or("its machine"), peer: "", detail: &detail };
+
+    // A dead member can stay listed forever. Alertmanager 0.25 never suspects it if the firewall
+    // refuses the probes, and tells each new member about it.
+    let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
+    let words = Advice::AddLauncher.words(&facts.deployment, Machine::Other);
+    let fix = match (state, words) {
+        (StrayState::Gone, _) => format!("wait until Alertmanager drops it. If {if_gone}"),
+        (StrayState::Unknown, None) => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
+        // The words can end in a line to copy.
+        (StrayState::Unknown, Some(words)) => format!("{words}\nIf {if_gone}"),
+        (StrayState::Live | StrayState::Tls | StrayState::Alone, words) => {
+            words.unwrap_or_else(|| Cause::StrayMember.fix(context))
+        }
+    };
+    let message =
+        format!("{}: {}", Cause::StrayMember.message(context), effect(facts, strict, stray));
+    Check::described(cause, message).with_fix(fix)
+}
+
+/// Returns what happens to the gossip with a member outside the overlay.
+fn effect(facts: &Facts, strict: &Strict, stray: &Stray) -> &'static str {
+    match (stray.state, &strict.rule) {
+        (StrayState::Alone, _) => "it runs alone, and notifies on its own",
+        (StrayState::Tls, _) => "only TLS protects its gossip",
+        (StrayState::Gone, _) => {
+            "it no longer answers, and delays notifications while it is listed"
+        }
+        _ if stray.is_proxied() => "it gossips through a proxy, which it needs until it has moved",
+        (_, StrictRule::Unreadable) => "its gossip is unencrypted unless a firewall blocks it",
+        (_, StrictRule::Off) => "members that list it send it silences in plaintext",
+        _ if stray.address.port() != facts.gossip_port() => {
+            "strict does not cover its port, so members that list it send it silences in plaintext"
+        }
+        _ if strict.covers_member() => {
+            "strict blocks gossip with it on this machine, which can cause duplicate notifications"
+        }
+        _ if strict.owner.is_some() => {
+            "strict does not name Alertmanager's user, so this machine sends it silences in plaintext"
+        }
+        _ => "its gossip is unencrypted unless strict on its machine blocks it",
+    }
+}
+
+/// Fails if `strict` is on, and omits Alertmanager's user. If it is off, may propose turning it on.
+pub(super) fn strict(facts: &Facts, strict: &Strict, may_propose: bool) -> Option<Check> {
+    let owner = strict.owner.as_ref()?;
+    let value = match &owner.name {
+        _ if facts.deployment.is_sidecar() => "true".to_owned(),
+        Some(name) => format!("{name:?}"),
+        // Propose the uid rather than `true`. All machines share the file, and where Alertmanager
+        // runs on the host, `true` would cover other programs too.
+        None => owner.uid.to_string(),
+    };
+
+    let has_filter = facts.config.as_ref().is_some_and(|config| config.filter.is_some());
+    match strict.rule {
+        StrictRule::Off if has_filter && may_propose => {
+            let when =
+                if all_accept_strict(facts) { "" } else { " once all machines run 0.4 or later" };
+            Some(Check::passed("no live member is outside the overlay").with_fix(format!(
+                "to block plaintext gossip from now on, add this below [filter] in your copy of the file{when}, \
+                 and roll it out:\nstrict = {value}"
+            )))
+        }
+        StrictRule::On(_) if !strict.covers_member() => {
+            Some(Check::failed_here(Cause::UnconfinedUser, &value))
+        }
+        _ => None,
+    }
+}
+
+/// Returns true if every machine reports a version that accepts `strict`. Versions before 0.3 send
+/// no report.
+fn all_accept_strict(facts: &Facts) -> bool {
+    let cluster = facts.daemon.as_ref().ok().and_then(|daemon| daemon.cluster.as_ref());
+    cluster.is_some_and(|cluster| {
+        let mut reports = cluster.machines.iter().map(|machine| machine.report.as_ref());
+        reports.all(|report| report.is_some_and(|report| !report.version.starts_with("0.3.")))
+    })
+}

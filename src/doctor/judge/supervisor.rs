@@ -1,0 +1,126 @@
+//! The rules that only `hushwire run` needs, or that its process can answer better.
+
+use std::net::SocketAddr;
+
+use super::check::Check;
+use super::files;
+use crate::alertmanager::flags::Flags;
+use crate::cause::Cause;
+use crate::config::model::Config;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::supervisor::{PortHolder, Supervisor};
+
+pub(crate) const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
+/// The steps after the first deploy, for members that can take a rolling restart and for others.
+pub(super) const ROLLING_STEP: &str = "`hushwire wait --joined` must pass on each machine. Then \
+    delete --migrate=listen, on one machine at a time, two minutes apart";
+const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in \
+    config/pod/migration/README.md: `hushwire wait --tunnels`, and then a quick restart, which \
+    needs lasting storage";
+
+pub(super) fn checks(facts: &Facts, supervisor: &Supervisor) -> Vec<Check> {
+    let mut checks = Vec::new();
+    checks.extend(gossip_port(facts, supervisor));
+    checks.extend(files::checks(&supervisor.files, true));
+    for key in &supervisor.readable_keys {
+        checks.push(Check::warning(Cause::ReadableKey, &key.display().to_string()));
+    }
+    if supervisor.cannot_signal {
+        let problem = "no signal reaches it without CAP_KILL, so a stop cannot save its silences";
+        let fix = "add KILL to the container's capabilities, and deploy it again";
+        checks.push(Check::warning(Cause::ContainerSetup, problem).with_fix(fix));
+    }
+    checks
+}
+
+/// Adds an unpublished port to the possible causes, once for each peer that does not answer.
+pub(super) fn suggest_publishing(facts: &Facts, checks: &mut [Check]) {
+    let Some(config) = &facts.config else { return };
+    let hint = format!(
+        "In a container, both machines must publish the tunnel's port for UDP and TCP; here, that \
+         is {}",
+        config.interface.listen_port
+    );
+
+    let is_unanswered = |cause: Cause| cause.is_silence() || cause == Cause::PortUnreachable;
+    let mut advised = Vec::new();
+    for check in checks.iter_mut().filter(|check| check.cause().is_some_and(is_unanswered)) {
+        if !advised.contains(&check.subject) {
+            advised.push(check.subject.clone());
+            *check = check.clone().with_hint(&hint);
+        }
+    }
+}
+
+/// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
+/// show that.
+fn gossip_port(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
+    if let Some(PortHolder { program, address }) = &supervisor.port_holder {
+        let program = program.as_deref().unwrap_or("another program");
+        let detail = format!("it runs alone, because {program} listens on {address}");
+        return Some(Check::failed_here(Cause::PortInUse, &detail));
+    }
+    if supervisor.is_member_alone {
+        let failure = Check::failed_here(Cause::AwaitingTunnel, "");
+        return Some(failure.with_lead("it joins by itself once the tunnel is up. Otherwise, "));
+    }
+
+    let config = facts.config.as_ref().filter(|_| facts.status().is_some())?;
+    let flags = supervisor.flags.as_ref()?;
+    if let Some(given) = &supervisor.first_deploy {
+        return Some(first_deploy(flags, given, config));
+    }
+
+    let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+    let listens = flags.listen_address()?;
+    (listens.ip() == own.ip() && listens != own).then(|| {
+        let message = format!("it listens on {listens}, but [gossip] port is now {}", own.port());
+        let fix = "restart `hushwire run`, or its container, and Alertmanager gets that port";
+        Check::diagnosed(Cause::OutdatedAddress, message, fix)
+    })
+}
+
+/// Returns the failure for a member that `hushwire run --migrate=listen` has started with `flags`.
+/// `given` are the operator's own flags.
+fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
+    let cause = if is_proxied(flags) { Cause::ProxiedFirstDeploy } else { Cause::FirstDeploy };
+    let failure = |message: &str, fix: String| Check::diagnosed(cause, message, fix);
+    if config.is_strict() {
+        let fix =
+            "delete strict from the shared file on all machines, and restart `hushwire run` here";
+        return failure("it gossips outside the overlay, and strict blocks that", fix.to_owned());
+    }
+
+    let is_on_loopback =
+        |flags: &Flags| flags.listen_address().is_some_and(|address| address.ip().is_loopback());
+    if let Some(port) = flags.gossip_port().filter(|port| *port != config.gossip_port())
+        && !is_on_loopback(flags)
+    {
+        let ours = config.gossip_port();
+        let fix = format!(
+            "set `[gossip] port` to {port} in the shared file, allow it in [filter], and restart \
+             `hushwire run`. If a proxy has port {ours}, {QUICK_STEP}"
+        );
+        return failure(&format!("it gossips on port {port}, and the overlay on {ours}"), fix);
+    }
+
+    let next = if flags.has_tls() || is_proxied(flags) { QUICK_STEP } else { ROLLING_STEP };
+    let mut fix = format!(
+        "check that a new test alert to this member alone pages. Once all members have had the \
+         first deploy, {next}"
+    );
+    if is_on_loopback(given) && !is_proxied(flags) {
+        fix += &format!(
+            ". It has left loopback, because port {} was free. If that port is a proxy's, stop the \
+             container, start the proxy, start the container, and run `hushwire doctor` again",
+            config.gossip_port()
+        );
+    }
+    failure("it has had the first deploy, so it still gossips outside the overlay", fix)
+}
+
+/// Returns true if the launcher has left the member its old address, as it does if a proxy holds
+/// the gossip port.
+fn is_proxied(flags: &Flags) -> bool {
+    flags.listen_address().is_some_and(|address| !address.ip().is_unspecified())
+}

@@ -1,0 +1,129 @@
+//! The rules for Alertmanager's cluster timers: duplicates with its defaults, traffic with a large
+//! state, and probes that do not wait for a distant member.
+
+use std::time::Duration;
+
+use super::check::{Check, THIS_MACHINE};
+use crate::alertmanager::flags::Flags;
+use crate::alertmanager::launch::timers;
+use crate::cause::{Cause, Context};
+use crate::deployment::{Advice, Deployment};
+use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, Timers};
+use crate::doctor::facts::gossip::SlowPeer;
+
+const PROBE: &str = "--cluster.probe-interval";
+const PUSH_PULL: &str = "--cluster.pushpull-interval";
+const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
+/// The traffic that is worth a note, in bytes per second. It amounts to 9 GB a day.
+const TRAFFIC_THRESHOLD: f64 = 100e3;
+
+/// Returns what the timers cost. They are the operator's choice, so none of this is a failure.
+pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) -> Vec<Check> {
+    let Timers { flags, are_from_launcher, state_size } = timers;
+    let mut checks = if *are_from_launcher {
+        repeated_defaults(flags, *state_size)
+    } else {
+        default_timers(flags, deployment, member.is_in_container()).into_iter().collect()
+    };
+    checks.extend(heavy_traffic(flags, *state_size));
+    checks
+}
+
+/// Returns a warning for each flag that replaces the launcher's timer with Alertmanager's default.
+fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
+    let mut defaults = vec![(PROBE, DEFAULT_PROBE_INTERVAL)];
+    // A large state is a good reason for a long interval, and an unmeasured one may be large.
+    if state_size > 0 && traffic(state_size, timers::PUSH_PULL_INTERVAL) <= TRAFFIC_THRESHOLD {
+        defaults.push((PUSH_PULL, DEFAULT_PUSH_PULL_INTERVAL));
+    }
+
+    let warn = |(name, default)| {
+        let flag = format!("{name}={}", flags.value(name)?);
+        (flags.duration(name)? == default).then(|| Check::warning(Cause::DefaultTimer, &flag))
+    };
+    defaults.into_iter().filter_map(warn).collect()
+}
+
+/// Returns a note if a member without the launcher's timers probes at the default interval.
+fn default_timers(flags: &Flags, deployment: &Deployment, is_container: bool) -> Option<Check> {
+    let unwanted = match flags.duration(PROBE) {
+        None => "--no-timers".to_owned(),
+        Some(DEFAULT_PROBE_INTERVAL) => format!("--no-timers or {PROBE}"),
+        Some(_) => return None,
+    };
+    let launcher = match is_container {
+        true => "`hushwire exec`",
+        false => "`hushwire attach UNIT` or `hushwire exec`",
+    };
+    let fix = Advice::UseTimers.or(deployment, format!("start it through {launcher}"));
+    Some(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
+        "an outage of 6 s then causes duplicate notifications. To avoid that, {fix}, without {unwanted}",
+    )))
+}
+
+fn heavy_traffic(flags: &Flags, state_size: u64) -> Option<Check> {
+    let interval = flags.duration(PUSH_PULL).unwrap_or(DEFAULT_PUSH_PULL_INTERVAL);
+    let traffic = traffic(state_size, interval);
+    let interval = interval.as_secs_f64();
+    (traffic.is_finite() && traffic > TRAFFIC_THRESHOLD).then(|| {
+        let message = format!(
+            "its state has {:.1} MB, and exchanging it every {interval} s sends about {:.1} MB/s",
+            state_size as f64 / 1e6,
+            traffic / 1e6
+        );
+        let longer = (4.0 * interval).ceil();
+        Check::passed(message).with_fix(format!(
+            "to send a quarter of that, at the cost of more duplicates in an outage, set this on all members:\n{PUSH_PULL}={longer}s"
+        ))
+    })
+}
+
+/// Returns bytes per second. In each interval, a member starts one exchange and on average answers
+/// one. Each carries its whole state.
+fn traffic(state_size: u64, interval: Duration) -> f64 {
+    2.0 * state_size as f64 / interval.as_secs_f64()
+}
+
+/// Returns the check for a member whose round trip takes longer than Alertmanager's probes wait.
+pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
+    let peer = &slow.name;
+    let needed = flags_for(slow.round_trip, member.probe_interval());
+    let round_trip = slow.round_trip.as_millis();
+    if member.flags.is_none() {
+        // Its flags are hidden, so it may already have the needed ones.
+        let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
+        let or = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
+        return Check::skipped(format!(
+            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{or}"
+        ));
+    }
+
+    let detail =
+        &format!("{round_trip} ms, and its probes wait {} ms", member.probe_timeout().as_millis());
+    Check::failed(Cause::ProbeTimeout, Context { machine: THIS_MACHINE, peer, detail })
+        .with_fix(format!("start all Alertmanagers with {needed}"))
+}
+
+/// Returns flags with a margin of half a round trip, to allow for jitter.
+fn flags_for(round_trip: Duration, interval: Duration) -> String {
+    let timeout = (round_trip.as_millis() * 3 / 2).next_multiple_of(100);
+    let flag = format!("--cluster.probe-timeout={timeout}ms");
+    if timeout < interval.as_millis() {
+        return flag;
+    }
+    // The other half of the interval is for indirect probes.
+    format!("{flag} --cluster.probe-interval={}ms", 2 * timeout)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probe_interval_is_longer_than_the_timeout() {
+        let flags =
+            |round_trip| flags_for(Duration::from_millis(round_trip), DEFAULT_PROBE_INTERVAL);
+        assert_eq!(flags(601), "--cluster.probe-timeout=1000ms --cluster.probe-interval=2000ms");
+        assert_eq!(flags(510), "--cluster.probe-timeout=800ms");
+    }
+}

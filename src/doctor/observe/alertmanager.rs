@@ -1,0 +1,345 @@
+//! Inspects the Alertmanager on this machine: where its gossip port is open, and what its API says.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use ipnet::IpNet;
+
+use super::host::is_driver;
+use super::{sockets, starter, strays};
+use crate::alertmanager::container::LAUNCHER;
+use crate::alertmanager::install::attach;
+use crate::alertmanager::install::port_holder::{self, PortHolder};
+use crate::alertmanager::launch::{leave_opt_out, timers};
+use crate::alertmanager::launch_mode::LaunchMode;
+use crate::alertmanager::live_cluster::{self, NextStep};
+use crate::alertmanager::memberlist::{self, Alive, Error};
+use crate::alertmanager::observe::api;
+use crate::alertmanager::observe::discover::{self, Process};
+use crate::alertmanager::observe::listeners::{self, Listener};
+use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::strict;
+use crate::alertmanager::systemd::record;
+use crate::config::model::Config;
+use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::fetch_label;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::alertmanager::{
+    Alertmanager, Api, Files, Launch, Listening, Member, Metrics, OpenPort, Starter, State, Timers,
+};
+use crate::doctor::judge::launcher;
+use crate::health::status::{InterfaceStatus, Status};
+
+/// The time that an Alertmanager which has just started gets to open its API.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+const STATE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Inspects Alertmanager and its cluster. Also returns its process, if that is visible.
+pub(super) fn inspect(
+    facts: &Facts,
+    status: &Status,
+    netns: &OverlayNetns,
+) -> (Alertmanager, Option<Process>) {
+    let mut found = Alertmanager::default();
+    let mut process = None;
+
+    let entered = match Inspector::new(facts, status, netns) {
+        Some(inspector) => inspector.look_inside().map(|mut inside| {
+            process = inside.observed.process.filter(Process::is_alertmanager);
+            found.member = Some(inspector.describe(&inside));
+            found.launch = inside.launch.take();
+        }),
+        None => {
+            found.launch = launch(facts);
+            found.other_containers = other_containers(facts, &status.interface);
+            // Without the namespace, the probes of routes, other gossip ports and stray members
+            // are skipped, which must not go unreported.
+            if status.interface.attached { netns.inside(|| ()) } else { Ok(()) }
+        }
+    };
+    found.not_entered = entered.err().map(|error| OverlayNetns::explain(&error));
+
+    found.strays = strays::find(facts, status, netns, found.member.as_ref());
+    found.strict = strays::strict(facts, netns);
+    (found, process)
+}
+
+/// Returns what the launcher has done, if it has not put an Alertmanager of this network namespace
+/// on the overlay.
+pub(super) fn launch(facts: &Facts) -> Option<Launch> {
+    // Search the containers too, unless the member is known to be in this namespace. The launcher
+    // may have refused a step precisely because its container is not on the overlay's network.
+    let mut ours = live_cluster::processes();
+    if record::is_any_attached() || ours.iter().any(Process::is_in_this_namespace) {
+        ours.retain(Process::is_in_this_namespace);
+    }
+    if let Some((message, fix)) = ours.iter().find_map(Process::refusal) {
+        return Some(Launch::Refused { message, fix });
+    }
+
+    // A wrapper may have dropped the launcher's flags, so the launch mode proves nothing there.
+    let mut direct = discover::alertmanagers()
+        .filter(|process| process.is_in_this_namespace() && process.wrapper_advice().is_none());
+    direct.find_map(|process| match process.launch_mode()? {
+        LaunchMode::Alone => {
+            // Unless a launcher is its parent, nothing will restart it.
+            let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
+            let needs_fix = facts.deployment.is_host() && !is_supervised;
+            Some(Launch::Alone { fix: needs_fix.then(attach::explain).flatten() })
+        }
+        LaunchMode::Migrating(step) => Some(Launch::Migrating(step)),
+        LaunchMode::Overlay | LaunchMode::Unchanged => None,
+    })
+}
+
+/// Returns the containers that gossip without the launcher, while none has the interface.
+fn other_containers(facts: &Facts, interface: &InterfaceStatus) -> Vec<String> {
+    if !facts.awaits_container(is_driver(interface)) {
+        return Vec::new();
+    }
+    let lacks_launcher = |process: &Process| {
+        process.launch_mode().is_none() && process.flags().gossip_port().is_some()
+    };
+    let processes = live_cluster::processes().into_iter().filter(lacks_launcher);
+    processes.filter_map(|process| Some(process.other_container()?.1)).collect()
+}
+
+/// Inspects a member that is expected to work.
+struct Inspector<'a> {
+    facts: &'a Facts,
+    config: &'a Config,
+    interface: &'a InterfaceStatus,
+    netns: &'a OverlayNetns,
+    /// The overlay addresses of this machine.
+    overlay: Vec<IpAddr>,
+    /// The address on which Alertmanager must listen for gossip.
+    own: SocketAddr,
+}
+
+/// What is visible only in the interface's network namespace.
+struct Inside {
+    observed: Observed,
+    /// The listening sockets, without those of other clusters.
+    listeners: Vec<Listener>,
+    /// The listeners on the gossip port whose address no interface has any more.
+    outdated: Vec<SocketAddr>,
+    label: String,
+    listed: Result<Alive, Error>,
+    launch: Option<Launch>,
+    /// Another program that has the gossip port.
+    holder: Option<PortHolder>,
+}
+
+impl<'a> Inspector<'a> {
+    /// Returns `None` if no member can be expected to work.
+    fn new(facts: &'a Facts, status: &'a Status, netns: &'a OverlayNetns) -> Option<Self> {
+        let interface = &status.interface;
+        if status.configuration.is_none() || !interface.attached {
+            return None;
+        }
+        let config = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)?;
+        let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+        let overlay = interface.address.iter().map(IpNet::addr).collect();
+        Some(Self { facts, config, interface, netns, overlay, own })
+    }
+
+    fn look_inside(&self) -> io::Result<Inside> {
+        let Self { facts, overlay, own, .. } = self;
+        self.netns.inside(|| {
+            let mut observed = Observed::at(overlay, own.port());
+            if observed.api.is_err()
+                && observed.listeners.iter().any(|socket| self.is_in_overlay(socket))
+            {
+                // Alertmanager may still be starting: it opens its API after its gossip port.
+                thread::sleep(START_TIMEOUT);
+                observed = Observed::at(overlay, own.port());
+            }
+
+            // A program that gossips on the overlay address itself is the member, whatever its name.
+            let on_own = observed.listeners.iter().filter(|socket| socket.address == *own).count();
+            let holder = PortHolder::find(&observed.listeners, *own, |process| {
+                on_own > 1 || port_holder::may_be_member(process, &observed.listeners, own.port())
+            });
+
+            let mut listeners = observed.listeners.clone();
+            if on_own > 0 {
+                sockets::remove_other_clusters(&mut listeners, *own, observed.process);
+            }
+            let outdated = listeners
+                .iter()
+                .map(|listener| listener.address)
+                .filter(|address| address.port() == own.port() && strict::is_outdated(*address))
+                .collect();
+
+            // If Alertmanager's flags are hidden, use the label that the daemon has seen in its
+            // gossip. There is none before the first member moves.
+            let label =
+                observed.label().or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
+            let listed = observed.members(&label);
+            Inside { observed, listeners, outdated, label, listed, launch: launch(facts), holder }
+        })
+    }
+
+    fn describe(&self, inside: &Inside) -> Member {
+        let (on_overlay, outside): (Vec<_>, Vec<_>) =
+            self.gossip_sockets(inside).into_iter().partition(|socket| self.is_in_overlay(socket));
+        let is_listening = on_overlay.iter().any(|socket| socket.address.port() == self.own.port());
+
+        // A member that is in order needs no advice about its unit, which is slow to get.
+        let deployment = &self.facts.deployment;
+        let starter = if is_listening && outside.is_empty() {
+            let container =
+                deployment.is_host().then(|| starter::container(self.interface, self.netns));
+            container.flatten().map_or(Starter::Unknown, Starter::Container)
+        } else {
+            starter::find(deployment, self.interface, self.netns)
+        };
+
+        let Inside { observed, label, listed, outdated, .. } = inside;
+        let open_port = |socket: &Listener| OpenPort {
+            address: socket.address,
+            program: socket.process.map(|process| process.name()),
+            is_outdated: outdated.contains(&socket.address),
+            is_cut_off: socket.process.is_some_and(|process| {
+                process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)
+            }),
+        };
+        // A listener usually has a second socket, for UDP.
+        let mut outside = outside;
+        outside.dedup_by_key(|socket| socket.address);
+
+        Member {
+            own: self.own,
+            state: self.state(inside, is_listening, &starter),
+            bound: observed.gossip,
+            open_ports: outside.iter().map(open_port).collect(),
+            flags: observed.flags.clone(),
+            label: label.clone(),
+            listed: listed.as_ref().ok().cloned(),
+            advertised: observed.api.as_ref().ok().and_then(api::Api::advertised),
+            starter,
+        }
+    }
+
+    /// Returns the sockets on a gossip port that other machines can reach, in both hushwire's and
+    /// the interface's namespace.
+    fn gossip_sockets(&self, inside: &Inside) -> Vec<Listener> {
+        let mut all = inside.listeners.clone();
+        let has_member = all.iter().any(|socket| socket.address == self.own);
+
+        if matches!(self.netns, OverlayNetns::Other(_)) {
+            // Ignore our own namespace's listeners on an overlay address, because the interface is
+            // not in this namespace.
+            let mut on_host = listeners::all();
+            on_host.retain(|socket| !self.is_in_overlay(socket));
+            if has_member {
+                sockets::remove_other_clusters(&mut on_host, self.own, inside.observed.process);
+            }
+            all.extend(on_host);
+        }
+        sockets::retain_reachable_gossip(&mut all, self.config, &self.overlay);
+        if !has_member {
+            sockets::remove_unrelated_programs(&mut all, self.own.port());
+        }
+        all
+    }
+
+    fn state(&self, inside: &Inside, is_listening: bool, starter: &Starter) -> State {
+        let Inside { observed, holder, launch, listed, .. } = inside;
+        let deployment = &self.facts.deployment;
+        let next_step = || {
+            let fix = || launcher::fix(deployment, starter);
+            live_cluster::next_step(self.config, deployment, fix)
+        };
+
+        // A proxy may hold the port for a cluster that has yet to move.
+        if let Some(holder) = holder
+            && !(holder.is_proxy() && matches!(next_step(), Some(NextStep::Member(_))))
+        {
+            State::PortHeld { message: holder.message(), fix: holder.fix() }
+        } else if !is_listening {
+            State::Absent(launch.is_none().then(next_step).flatten())
+        } else if matches!(listed, Err(Error::Timeout(_))) && !observed.is_protected() {
+            State::Hung
+        } else {
+            State::Listening(Box::new(self.listening(observed)))
+        }
+    }
+
+    fn listening(&self, observed: &Observed) -> Listening {
+        let query = || (read_timers(observed, self.own), read_api(observed));
+        let (timers, api) = self.netns.inside(query).unwrap_or_else(|error| {
+            (None, Err(format!("cannot be reached: {}", OverlayNetns::explain(&error))))
+        });
+        Listening {
+            timers,
+            age: observed.process.and_then(|process| process.age()),
+            api,
+            has_other_launcher: observed.process.is_some_and(has_other_launcher),
+            files: Files::default(),
+        }
+    }
+
+    fn is_in_overlay(&self, listener: &Listener) -> bool {
+        self.overlay.contains(&listener.address.ip())
+    }
+}
+
+fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
+    if observed.process.is_some_and(|process| !process.is_alertmanager()) {
+        return None;
+    }
+    // A sidecar cannot see Alertmanager's process.
+    let flags = observed.flags.clone().or_else(|| observed.api.as_ref().ok()?.flags())?;
+    let state_size = if flags.has_tls() {
+        0
+    } else {
+        memberlist::state_size(own, &flags.label(), STATE_TIMEOUT)
+    };
+
+    // The launcher sets all missing timers or none. `--no-timers` also turns the leave message off.
+    let are_from_launcher = timers::missing(&flags).is_empty()
+        && !leave_opt_out::is_turned_off(own)
+        && observed.process.is_none_or(|process| process.launch_mode().is_some());
+    Some(Timers { flags, are_from_launcher, state_size })
+}
+
+fn read_api(observed: &Observed) -> Result<Api, String> {
+    let api = observed.api.as_ref().map_err(ToString::to_string)?;
+    Ok(Api {
+        version: api.version.clone(),
+        configuration: api.configuration.clone(),
+        metrics: api
+            .metrics()
+            .map(|scrape| select_metrics(&scrape))
+            .map_err(|error| error.to_string()),
+        alerts: api.alerts().map_err(|error| error.to_string()),
+    })
+}
+
+fn select_metrics(scrape: &api::Metrics) -> Metrics {
+    let mut failed_requests = BTreeMap::<_, f64>::new();
+    for (labels, count) in scrape.samples("alertmanager_notification_requests_failed_total") {
+        let label = labels.split("integration=\"").nth(1);
+        let integration = label.and_then(|rest| rest.split('"').next()).unwrap_or("a receiver");
+        *failed_requests.entry(integration.to_owned()).or_default() += count;
+    }
+    failed_requests.retain(|_, count| *count > 0.0);
+
+    let gauge = |name| scrape.samples(name).next().map(|(_, value)| value);
+    let failed_peers = gauge("alertmanager_cluster_failed_peers").unwrap_or_default() as usize;
+    Metrics { failed_peers, failed_requests }
+}
+
+/// Returns true if the member's container uses a copy of the launcher that differs from this
+/// binary.
+fn has_other_launcher(member: Process) -> bool {
+    let uses_copy = member.other_container().is_some()
+        && member.launch_mode().is_some()
+        && member.locate(Path::new(LAUNCHER)).exists();
+    let both = || fs::read(LAUNCHER).ok().zip(fs::read("/proc/self/exe").ok());
+    uses_copy && both().is_some_and(|(copy, own)| copy != own)
+}

@@ -1,0 +1,192 @@
+//! Inspects a host's containers, and the service that must enter one.
+//!
+//! It reads the definitions of containers from Docker, and sends no request to a container.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::host::is_driver;
+use crate::alertmanager::container::{
+    self, Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY,
+};
+use crate::alertmanager::launch_mode::LaunchMode;
+use crate::alertmanager::observe::discover::Process;
+use crate::config::model::Config;
+use crate::config::{self, Netns, parser};
+use crate::container::engine::volumes_from::{self, BadReference};
+use crate::container::engine::{Absent, Details, Docker};
+use crate::deployment::Deployment;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::containers::{
+    Container, Containers, MissingDropIn, Setup, UnusableSocket, VolumesFrom,
+};
+use crate::health::warning::{Kind, Warning};
+use crate::process::parent::netns_capabilities;
+use crate::process::unit::{Unit, sandbox};
+
+/// The time for all requests to Docker.
+const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Inspects the service and the containers. `is_missing` says that the interface or the member's
+/// gossip port is missing.
+pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Containers {
+    let mut found = Containers::default();
+    let Some(config) = facts.config.as_ref().filter(|_| facts.deployment == Deployment::Host)
+    else {
+        return found;
+    };
+
+    found.missing_drop_in = missing_drop_in(facts, config);
+    found.unusable_socket = is_missing.then(|| unusable_socket(config)).flatten();
+    let has_containers =
+        || matches!(config.interface.netns, Some(Netns::Container(_))) || container::is_host();
+    if found.unusable_socket.is_some() || !has_containers() {
+        return found;
+    }
+
+    if let Err(error) = ask_docker(facts, config, is_missing, &mut found) {
+        found.stored_self_references = volumes_from::stored_self_references();
+
+        let shows_conflicts = facts.status().is_some() || found.missing_drop_in.is_none();
+        let conflict = Warning::new(Kind::NoContainer, error.to_string());
+        let is_reported = shows_conflicts && facts.conflicts.contains(&conflict);
+        // A missing Docker socket is normal in a sidecar, and on a host with only podman.
+        found.error = (config.docker_socket.exists() && !is_reported).then_some(conflict.text);
+    }
+    found
+}
+
+fn missing_drop_in(facts: &Facts, in_use: &Config) -> Option<MissingDropIn> {
+    // Read the file rather than the configuration in use. Without the drop-in, hushwire falls back
+    // to a configuration that names no container.
+    let path = &in_use.path;
+    let wanted = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok()?;
+    let netns =
+        wanted.interface.netns.as_ref().filter(|netns| matches!(netns, Netns::Container(_)))?;
+    let unit = Unit::find(path)?;
+
+    let lacks = |given: &[String]| netns_capabilities(&wanted, given).is_err();
+    let is_installed = match facts.status().and_then(|status| status.parent.as_ref()) {
+        Some(parent) if !lacks(&parent.capabilities) => return None,
+        _ if unit.capabilities().is_some_and(|given| lacks(&given)) => false,
+        Some(_) => true,
+        None => return None,
+    };
+    Some(MissingDropIn { unit: unit.name, netns: netns.to_string(), is_installed })
+}
+
+fn unusable_socket(config: &Config) -> Option<UnusableSocket> {
+    let Some(Netns::Container(container)) = &config.interface.netns else { return None };
+    let unit = Unit::find(&config.path)?;
+    let reason = sandbox::socket_obstacle(&unit, &container.socket)?;
+    Some(UnusableSocket { unit: unit.name, path: container.socket.clone(), reason })
+}
+
+fn ask_docker(
+    facts: &Facts,
+    config: &Config,
+    is_missing: bool,
+    found: &mut Containers,
+) -> Result<(), Absent> {
+    let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
+    let all = container::find_all(&docker)?;
+
+    let mut bad_references = Vec::new();
+    for Inspected { details, .. } in &all {
+        if let Some(reference) = BadReference::of(details, &docker)? {
+            let replacement = volumes_from::replacement(details);
+            bad_references.push(VolumesFrom {
+                name: details.name().to_owned(),
+                reference,
+                replacement,
+            });
+        }
+    }
+    found.bad_references = bad_references;
+
+    let has_driver = facts.status().is_some_and(|status| is_driver(&status.interface));
+    if found.missing_drop_in.is_none() && !has_driver && config.interface.has_alertmanager {
+        found.setup = setup(config, &all, &docker, is_missing);
+    }
+    Ok(())
+}
+
+fn setup(
+    config: &Config,
+    all: &[Inspected],
+    docker: &Docker<'_>,
+    is_missing: bool,
+) -> Option<Setup> {
+    let selected = match &config.interface.netns {
+        // The check of the configured namespace reports this error.
+        Some(Netns::Container(container)) => docker.selected(&container.which).ok()?,
+        Some(_) => return None,
+        None => None,
+    };
+
+    let described: Vec<_> =
+        all.iter().map(|container| describe(container, config, selected.as_ref())).collect();
+    let member = all.iter().zip(&described).find(|(_, container)| container.is_member());
+    let working = member.filter(|_| !is_missing);
+    Some(Setup {
+        example_configuration: working
+            .and_then(|(member, _)| example_configuration(member, docker)),
+        all: described,
+        is_member_missing: is_missing,
+        selected,
+        running: container::name_running(all),
+        lacks_launcher: !Path::new(LAUNCHER).exists(),
+    })
+}
+
+fn describe(container: &Inspected, config: &Config, selected: Option<&Details>) -> Container {
+    let details = &container.details;
+    let volume = container.storage().and_then(|storage| container.anonymous_volume(&storage));
+    Container {
+        details: details.clone(),
+        is_meant_for_us: is_meant_for_us(container, config),
+        gets_interface: match selected {
+            Some(selected) => selected.id == details.id || shares_netns(container, selected),
+            None => config.interface.netns.is_none() && details.is_on_host_network(),
+        },
+        launcher: container.launcher().map(|(path, _)| path),
+        waits: container.has_launcher_option("--wait"),
+        mounts_launcher: container.mounts_from_host(LAUNCHER_DIRECTORY),
+        finds_addresses: container.mounts_from_host(STATE_DIRECTORY)
+            || container.has_launcher_option("--state-directory")
+            || details.mount_of(&config.path).is_some(),
+        is_on_overlay: container.process.and_then(|process| process.launch_mode())
+            == Some(LaunchMode::Overlay),
+        ephemeral_storage: container.ephemeral_storage(),
+        anonymous_volume: volume.map(|volume| volume.name.clone()),
+        stops_too_fast: container.stops_too_fast(),
+    }
+}
+
+fn is_meant_for_us(container: &Inspected, config: &Config) -> bool {
+    let (_, options) = container.launcher().unwrap_or_default();
+    let mut words = options.iter().flat_map(|option| option.splitn(2, '='));
+    let named = words.find(|word| *word == "--config").and_then(|_| words.next());
+    container.details.should_run()
+        && container.is_prepared()
+        && !container.has_sidecar()
+        && named.map_or(config.has_default_name(), |path| Path::new(path) == config.path)
+}
+
+/// Returns true if a container's Alertmanager runs in the network namespace of another container.
+fn shares_netns(container: &Inspected, other: &Details) -> bool {
+    let other = other.pid().map(|pid| Process { pid: pid.cast_unsigned() });
+    container.process.zip(other).is_some_and(|(process, other)| process.shares_netns(other))
+}
+
+/// Returns the member's configuration file if it is the example of the stock image.
+fn example_configuration(member: &Inspected, docker: &Docker<'_>) -> Option<PathBuf> {
+    let details = &member.details;
+    let is_stock = ["prom/alertmanager", "prometheus/alertmanager"]
+        .iter()
+        .any(|name| member.image_name().ends_with(name));
+    let file = details.resolve(&member.flags()?.value("--config.file")?);
+    // Docker does not list the configs of a Swarm task among its mounts.
+    let is_own = is_stock && !details.is_swarm_task() && details.mount_of(&file).is_none();
+    (is_own && docker.has_changed(details, &file) == Ok(false)).then_some(file)
+}

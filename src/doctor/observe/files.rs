@@ -1,0 +1,118 @@
+//! Inspects Alertmanager's own files: whether it can write its storage, and whether it still sees
+//! the host's configuration.
+//!
+//! The probe of the storage writes nothing: it asks the kernel, with Alertmanager's ids and
+//! capabilities.
+
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::Access as Permission;
+use rustix::io::Errno;
+use rustix::thread::CapabilitySet;
+
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::files::MemberFiles;
+use crate::container::engine::Mount;
+use crate::doctor::facts::alertmanager::{Access, Files, Storage};
+use crate::sys::{accounts, file};
+
+const CREATE_FILES: Permission = Permission::WRITE_OK.union(Permission::EXEC_OK);
+
+/// Inspects the files of a service or a container from its host. `mounts` are those of its
+/// container, as far as Docker has listed them.
+pub(super) fn of_attached(member: Process, mounts: &[Mount]) -> Files {
+    let files = MemberFiles::of(member);
+    let storage =
+        |path: PathBuf| Some(Storage { access: attached_access(&files, &path, mounts)?, path });
+    Files {
+        storage: files.storage().and_then(storage),
+        replaced_configuration: files
+            .configuration()
+            .filter(|path| is_replaced(&files, path, mounts)),
+    }
+}
+
+/// Inspects the files of the member of `hushwire run`.
+pub(super) fn of_supervised(files: &MemberFiles) -> Files {
+    let storage = |path: PathBuf| Some(Storage { access: supervised_access(files, &path)?, path });
+    Files {
+        storage: files.storage().and_then(storage),
+        replaced_configuration: files.configuration().filter(|path| is_replaced(files, path, &[])),
+    }
+}
+
+/// Returns `None` if the storage does not exist yet.
+fn supervised_access(files: &MemberFiles, path: &Path) -> Option<Access> {
+    let ids = files.member.credentials()?;
+    let capabilities = files.member.capabilities()?;
+    // A container may lack the capability for chroot, so make the path relative instead.
+    let (start, rest) = path.strip_prefix("/").map_or((".", path), |rest| ("/", rest));
+    let result = files.open(Path::new(start)).and_then(|start| {
+        ids.access(capabilities, None, start.as_fd(), &Path::new(".").join(rest), CREATE_FILES)
+    });
+
+    Some(match result {
+        None => Access::Unknown,
+        Some(Ok(())) => Access::Writable,
+        Some(Err(Errno::NOENT)) => return None,
+        Some(Err(Errno::ACCESS)) if files.member.uid() == Some(0) => Access::DeniedToRoot,
+        Some(Err(_)) => Access::Unwritable,
+    })
+}
+
+/// Returns `None` if the result is uncertain.
+fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option<Access> {
+    let member = files.member;
+    let root = files.open(Path::new("/"))?;
+    let directory = files.open(Path::new("."))?;
+
+    // access(2) honours capabilities only for root, and those of another user namespace apply only
+    // to its own files. If we have to leave them out, a denial proves nothing.
+    let held = member.capabilities()?;
+    let is_root = member.uid() == Some(0) && !member.is_in_other_userns();
+    let assumed = if is_root { held } else { CapabilitySet::empty() };
+    let is_exact =
+        is_root || !held.intersects(CapabilitySet::DAC_OVERRIDE | CapabilitySet::DAC_READ_SEARCH);
+
+    let ids = member.credentials()?;
+    match ids.access(assumed, Some(root.as_fd()), directory.as_fd(), path, CREATE_FILES)? {
+        Ok(()) => Some(Access::Writable),
+        Err(Errno::ROFS) => {
+            Some(Access::ReadOnly { is_in_container: member.other_container().is_some() })
+        }
+        Err(Errno::ACCESS) if is_root => Some(Access::DeniedToRoot),
+        Err(Errno::ACCESS) if is_exact => denial(member, path, mounts),
+        Err(_) => None,
+    }
+}
+
+/// Describes a storage that a user other than root may not write.
+fn denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Access> {
+    let uid = member.uid()?;
+    let path = member.absolute(path)?;
+    let on_host = match member.other_container() {
+        // Name no path below a mount, where the container could have put a symbolic link.
+        Some(_) => {
+            mounts.iter().find(|mount| mount.destination == path).map(|mount| mount.source.clone())
+        }
+        None if accounts::DYNAMIC.contains(&uid) => return Some(Access::DeniedToDynamicUser),
+        None => Some(path),
+    };
+    Some(Access::DeniedToUser { uid, on_host })
+}
+
+/// Returns true if the member still sees an old file at this path.
+///
+/// A bind mount of a single file keeps the old file when `sed -i`, git or Ansible put a new one in
+/// its place. A reload then succeeds, and changes nothing.
+fn is_replaced(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> bool {
+    // The kernel does not mark the mount if the old file was kept as a backup.
+    let differs_from_source = |mount: &Mount| {
+        let read = |path: &Path| file::read(path, file::MAX_LEN).ok();
+        let both = read(&mount.source).zip(read(&files.member.locate(path)));
+        both.is_some_and(|(on_host, seen)| on_host != seen)
+    };
+    files.is_deleted_mount(path)
+        || mounts.iter().filter(|mount| mount.destination == path).any(differs_from_source)
+}

@@ -1,0 +1,185 @@
+//! Finds the tools that hold a host's firewall rules, and lists those rules.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{fs, thread};
+
+use crate::cause::Cause;
+use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::fetch_status;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::cluster_view::ClusterView;
+use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
+use crate::doctor::facts::gossip::Gossip;
+use crate::doctor::facts::ruleset::{Direction, Ruleset};
+use crate::health::status::Status;
+
+/// Interval and number of polls. They outlast the 7 s between two rounds of ingress probes.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLLS: usize = 32;
+
+/// Reads the firewalls in the interface's namespace, if one of them may be dropping gossip.
+pub(super) fn inspect(
+    facts: &Facts,
+    status: &Status,
+    netns: &OverlayNetns,
+    view: &ClusterView,
+    gossip: &Gossip,
+) -> Firewalls {
+    let causes = [Cause::IngressFirewall, Cause::EgressFirewall, Cause::ConnectionsUnanswered];
+    let is_suspected = causes.into_iter().any(|cause| view.has_own(cause))
+        || gossip.roll_call.as_ref().is_some_and(|roll_call| !roll_call.udp_blocked.is_empty());
+    if !is_suspected {
+        return Firewalls::default();
+    }
+
+    let own = facts.config.as_ref().and_then(|config| config.own_address());
+    let read = || {
+        let listings = Listings::read(own.is_none_or(|own| own.is_ipv4()));
+        let inbound = listings.firewalls(Direction::In);
+        let outbound = listings.firewalls(Direction::Out);
+        let rules = listings
+            .nftables
+            .with_iptables("ip", &output("iptables-legacy-save", &[]))
+            .with_iptables("ip6", &output("ip6tables-legacy-save", &[]));
+        Firewalls { inbound, outbound, rules, is_filter_refusing: false }
+    };
+    // Another check reports that the namespace cannot be entered.
+    let mut firewalls = netns.inside(read).unwrap_or_default();
+    firewalls.is_filter_refusing =
+        view.has_own(Cause::IngressFirewall) && facts.config.is_some() && keeps_refusing(status);
+    firewalls
+}
+
+/// Returns the firewalls that can drop the tunnel's datagrams on their way out.
+pub(super) fn outbound(is_ipv4: bool) -> Vec<Firewall> {
+    Listings::read(is_ipv4).firewalls(Direction::Out)
+}
+
+/// The rules for one address family, in the caller's network namespace.
+struct Listings {
+    /// The output of `iptables-save`, for each back end's command.
+    iptables: [(String, String); 2],
+    nftables: Ruleset,
+}
+
+impl Listings {
+    fn read(is_ipv4: bool) -> Self {
+        // The plain command is one of two back ends, and the other may have rules too.
+        let plain = if is_ipv4 { "iptables" } else { "ip6tables" };
+        let other = if output(plain, &["--version"]).contains("legacy") { "nft" } else { "legacy" };
+        let iptables = [plain.to_owned(), format!("{plain}-{other}")].map(|command| {
+            // Unlike `iptables -S`, this loads no kernel module.
+            let saved = output(&format!("{command}-save"), &[]);
+            (command, saved)
+        });
+        Self { iptables, nftables: Ruleset::from_nft(&output("nft", &["list", "ruleset"])) }
+    }
+
+    fn firewalls(&self, direction: Direction) -> Vec<Firewall> {
+        if let Some(tool) = front_end(direction) {
+            return vec![Firewall { tool, denies_by_default: direction == Direction::In }];
+        }
+
+        let mut found = Vec::new();
+        for (command, saved) in &self.iptables {
+            found.extend(in_iptables(command.clone(), saved, direction));
+        }
+        if let Some(denies_by_default) = self.nftables.denies_by_default(direction) {
+            found.push(Firewall { tool: Tool::Nftables, denies_by_default });
+        }
+        found
+    }
+}
+
+/// Returns ufw or firewalld, if one is active. An error only means that it is not installed.
+fn front_end(direction: Direction) -> Option<Tool> {
+    let read = |name| fs::read_to_string(format!("/etc/ufw/{name}")).unwrap_or_default();
+    if read("ufw.conf").lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")) {
+        let rules = read("user.rules") + &read("user6.rules");
+        let has_deny_rules = rules.contains("### deny") || rules.contains("### reject");
+        return Some(Tool::Ufw { has_deny_rules });
+    }
+
+    // firewalld's zones do not filter outbound packets.
+    let mut firewalld = Command::new("firewall-cmd");
+    firewalld.arg("--state").stdout(Stdio::null()).stderr(Stdio::null());
+    let is_active =
+        direction == Direction::In && firewalld.status().is_ok_and(|status| status.success());
+    is_active.then_some(Tool::Firewalld)
+}
+
+/// Returns the firewall in a listing of iptables-save. Docker's rules, in FORWARD, do not count.
+fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Firewall> {
+    let table = saved.split_once("*filter\n")?.1.split("\nCOMMIT").next()?;
+    let hooked = direction.hook().to_uppercase();
+    let mut denies_by_default = table.contains(&format!(":{hooked} DROP"));
+    let mut drops = denies_by_default;
+
+    let mut reached = vec![hooked.as_str()];
+    let mut next = 0;
+    while let Some(name) = reached.get(next) {
+        let prefix = format!("-A {name}");
+        for rule in table.lines().filter_map(|line| line.strip_prefix(&prefix)) {
+            let jump = rule.rsplit_once(" -j ").or_else(|| rule.rsplit_once(" -g "));
+            let Some((conditions, target)) = jump.filter(|_| rule.starts_with(' ')) else {
+                continue;
+            };
+            match target.split(' ').next()? {
+                "DROP" | "REJECT" => {
+                    drops = true;
+                    denies_by_default |= conditions.is_empty();
+                }
+                target if !reached.contains(&target) => reached.push(target),
+                _ => {}
+            }
+        }
+        next += 1;
+    }
+    drops.then_some(Firewall { tool: Tool::Iptables(command), denies_by_default })
+}
+
+/// Returns true if the filter has refused inbound packets, and refuses more by the next probe.
+fn keeps_refusing(status: &Status) -> bool {
+    let before = status.interface.refused.incoming;
+    if before == 0 {
+        return false;
+    }
+
+    for _ in 0..POLLS {
+        thread::sleep(POLL_INTERVAL);
+        // hushwire may be reloading, and responds to a later poll.
+        if let Ok(now) = fetch_status(&status.interface.name)
+            && now.interface.refused.incoming > before
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns a tool's output, which is empty without the tool or the privileges.
+pub(super) fn output(tool: &str, arguments: &[&str]) -> String {
+    let output = Command::new(tool).args(arguments).stdin(Stdio::null()).output();
+    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn iptables_counts_only_if_a_drop_can_be_reached_from_the_hook() {
+        for (rules, denies_by_default) in [
+            (":INPUT DROP [0:0]", Some(true)),
+            ("-A INPUT -j REJECT --reject-with icmp-host-prohibited", Some(true)),
+            ("-A INPUT -j own\n-A own -j INPUT\n-A own -p udp -j DROP", Some(false)),
+            (":FORWARD DROP [0:0]\n-A FORWARD -j DOCKER\n-A DOCKER -j DROP", None),
+            ("-A INPUT_old -j DROP\n-A OUTPUT -j DROP", None),
+        ] {
+            let saved = format!("*filter\n{rules}\nCOMMIT\n");
+            let found = in_iptables("iptables".into(), &saved, Direction::In);
+            assert_eq!(found.map(|found| found.denies_by_default), denies_by_default, "{rules}");
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Gathers the facts for the checks, from the running hushwire and from its files.
+
+use std::path::Path;
+
+use super::conflicts::find_conflicts;
+use super::settle::fetch_settled;
+use crate::config::model::{Config, Keys};
+use crate::config::{self, Errors, parser};
+use crate::control::uapi::ClientError;
+use crate::deployment::Deployment;
+use crate::doctor::facts::{Daemon, Facts};
+use crate::health::warning::Warning;
+use crate::process::unit::sandbox;
+use crate::process::{LastKnownGood, drift};
+
+type Loaded = Result<(Config, Keys), Errors>;
+
+/// The sources of the facts. Only `cli` may read key files, so it passes in the functions that do
+/// so.
+pub(crate) struct Sources<'a> {
+    pub(crate) interface: &'a str,
+    /// The configuration file, unless the running hushwire names another one.
+    pub(crate) path: &'a Path,
+    pub(crate) state_directory: Option<&'a Path>,
+    pub(crate) deployment: &'a Deployment,
+    /// Returns the command that starts hushwire with a file.
+    pub(crate) start_command: fn(&Path) -> String,
+    /// Reads a file and its keys, as the service would.
+    pub(crate) load: &'a dyn Fn(&Path) -> Loaded,
+    /// Parses an earlier text of a file, and reads its keys.
+    pub(crate) parse: &'a dyn Fn(&str, &Path) -> Loaded,
+}
+
+impl Sources<'_> {
+    /// Reads the status and the configuration. Also returns the keys in the files of that
+    /// configuration.
+    ///
+    /// # Errors
+    /// Fails if this user may not query the running hushwire. Any other error is recorded in the
+    /// facts.
+    pub(crate) fn gather(&self) -> Result<(Facts, Option<Keys>), ClientError> {
+        let mut daemon = match fetch_settled(self.interface) {
+            Err(error @ ClientError::Denied(_)) => return Err(error),
+            Err(error) => Err(error.with_start(|| (self.start_command)(self.path))),
+            running => running,
+        };
+        let running = daemon.as_ref().ok().and_then(|daemon| daemon.state.configuration.clone());
+        let path = running.as_ref().map_or(self.path, |running| &running.path);
+
+        // The next start would use the file, or else the last good copy.
+        let last_good = LastKnownGood::of(path, self.state_directory);
+        let (file, errors) = match (self.load)(path) {
+            Ok(loaded) => (Some(loaded), None),
+            Err(errors) => (None, Some(errors)),
+        };
+        let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
+        let next = file.or_else(|| self.parse_copy(last_good.read(), path));
+
+        let mut conflicts = match &next {
+            Some((config, _)) => take_conflicts(config, daemon.as_mut().ok()),
+            None => Vec::new(),
+        };
+        if running.as_ref().is_none_or(|running| !running.reload_successful) {
+            conflicts.extend(unreadable_for_service(path));
+        }
+
+        // Until a reload, the machine must be judged by the configuration in use.
+        let status = daemon.as_ref().ok().map(|daemon| &daemon.state);
+        let in_use = status.and_then(|status| drift::loaded_text(status, self.state_directory));
+        let (config, keys) = self.parse_copy(in_use, path).or(next).unzip();
+
+        let facts = Facts {
+            interface: self.interface.to_owned(),
+            path: path.to_owned(),
+            last_good_path: last_good.path().to_owned(),
+            deployment: self.deployment.clone(),
+            errors,
+            config,
+            public_key,
+            conflicts,
+            daemon,
+        };
+        Ok((facts, keys))
+    }
+
+    /// Parses a saved copy of the file. Errors are ignored, because the operator can fix only the
+    /// file itself.
+    fn parse_copy(&self, text: Option<String>, path: &Path) -> Option<(Config, Keys)> {
+        (self.parse)(&text?, path).ok()
+    }
+}
+
+/// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings
+/// that repeat them.
+fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<Warning> {
+    let found = find_conflicts(config, daemon.as_ref().map(|daemon| &daemon.state));
+    if let Some(Daemon { state, .. }) = daemon {
+        state.warnings.retain(|warning| !found.iter().any(|conflict| conflict.repeats(warning)));
+    }
+    found
+}
+
+/// Returns why the systemd service cannot read a configuration or its keys.
+fn unreadable_for_service(path: &Path) -> Vec<Warning> {
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    // Another check reports the errors of the file.
+    let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
+    sandbox::obstacles(path, &key_files)
+        .into_iter()
+        .map(|obstacle| Warning::other(obstacle.text))
+        .collect()
+}

@@ -1,0 +1,58 @@
+//! Waits for tunnels that are starting, so that the checks do not take a start for a failure.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::control::uapi::{ClientError, fetch_cluster_state, fetch_state};
+use crate::doctor::facts::Daemon;
+use crate::health::cluster::Cluster;
+use crate::health::state::{DaemonState, Fallback};
+use crate::health::status::PeerStatus;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest wait, in seconds. By then, a tunnel that has just started is up, or the daemon has a
+/// cause for its failure.
+const TIMEOUT: f64 = 6.0;
+/// A limit on the polls, which ends the wait even if the clock is set back meanwhile.
+const MAX_POLLS: usize = 24;
+
+/// Returns the status and the reports of all machines, once they describe the same, settled state.
+///
+/// # Errors
+/// hushwire does not respond.
+pub(super) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
+    let (mut deadline, mut polls) = (None, 0);
+    loop {
+        let status = fetch_state(interface)?;
+        let (cluster, cluster_error) = match fetch_cluster_state(interface) {
+            Ok(cluster) => (Some(cluster), None),
+            // An earlier version that still runs has no reports.
+            Err(ClientError::NotHushwire(_)) => (None, None),
+            Err(error) => (None, Some(error)),
+        };
+
+        let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
+        let is_complete = cluster_error.is_none() && is_settled(&status, cluster.as_deref());
+        if is_complete || is_late || polls == MAX_POLLS {
+            return Ok(Daemon { state: status, cluster, cluster_error });
+        }
+        polls += 1;
+        sleep(POLL_INTERVAL);
+    }
+}
+
+fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
+    // Check that our own report agrees with the status. The reports are cached for a moment, and a
+    // tunnel may have come up between the two requests.
+    let mut machines = cluster.iter().flat_map(|it| &it.machines);
+    let own = machines.find(|it| it.public_key == status.interface.public_key);
+    let is_current = own.and_then(|it| it.report.as_ref()).is_none_or(|report| {
+        let reported = report.peers.iter().map(|peer| peer.down_for.is_none());
+        reported.eq(status.peers.iter().map(|peer| peer.up))
+    });
+
+    let is_connecting = |peer: &PeerStatus| {
+        peer.is_connecting(status.time) || status.fallback(peer) == Some(Fallback::Connecting)
+    };
+    is_current && cluster.is_none_or(Cluster::is_settled) && !status.peers.iter().any(is_connecting)
+}

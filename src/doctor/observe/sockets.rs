@@ -1,0 +1,102 @@
+//! Finds the sockets on a gossip port that belong to this machine's member, or may forward to it.
+//! Those of other clusters and of unrelated programs are left out.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use crate::alertmanager::install::port_holder;
+use crate::alertmanager::memberlist::{self, Member};
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners::Listener;
+use crate::config::model::Config;
+use crate::overlay;
+
+/// The time that another gossip port on this machine gets to list its members.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Removes the sockets on `port` whose program is neither a member nor known to forward to one.
+pub(super) fn remove_unrelated_programs(listeners: &mut Vec<Listener>, port: u16) {
+    let all = listeners.clone();
+    let is_related = |process| {
+        port_holder::is_forwarder(process) || port_holder::may_be_member(process, &all, port)
+    };
+    listeners
+        .retain(|socket| socket.address.port() != port || socket.process.is_none_or(is_related));
+}
+
+/// Keeps the sockets on a gossip port that other machines can reach, through the overlay or outside
+/// it.
+pub(super) fn retain_reachable_gossip(
+    listeners: &mut Vec<Listener>,
+    config: &Config,
+    own_ips: &[IpAddr],
+) {
+    // An address of another hushwire's overlay does not count as open, because that hushwire
+    // protects it.
+    let protected = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
+
+    listeners.retain(|listener| {
+        let (ip, port) = (listener.address.ip(), listener.address.port());
+        let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
+        config.gossip.ports.contains(&port) && (own_ips.contains(&ip) || is_open)
+    });
+}
+
+/// Removes the sockets of other clusters that use the port of `own` at another address. `process`
+/// listens on `own`.
+///
+/// A socket is removed if another Alertmanager owns it, or if it lists different members. The
+/// remaining sockets may be proxies that forward to our member.
+pub(super) fn remove_other_clusters(
+    all: &mut Vec<Listener>,
+    own: SocketAddr,
+    process: Option<Process>,
+) {
+    let is_other_alertmanager =
+        |other: Process| process.is_some_and(|process| process != other) && other.may_gossip();
+    let has_udp = |address| all.iter().any(|socket| socket.address == address && !socket.is_tcp);
+
+    let mut others = Vec::new();
+    let mut unknown = Vec::new();
+    for listener in all.iter().filter(|listener| listener.is_tcp) {
+        let address = listener.address;
+        if address.port() != own.port() || address == own || address.ip().is_loopback() {
+            continue;
+        }
+
+        if listener.process.is_some_and(is_other_alertmanager) {
+            others.push(address);
+        } else if has_udp(address) {
+            // Query only a port with both TCP and UDP, so that unrelated programs get no request.
+            unknown.push(address);
+        }
+    }
+
+    others.extend(with_other_members(&unknown, own));
+    all.retain(|listener| !others.contains(&listener.address));
+}
+
+/// Returns the `addresses` whose member list shows a different cluster than the member at `own`.
+fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAddr> {
+    if addresses.is_empty() {
+        return Vec::new();
+    }
+
+    let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
+    let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
+    // Treat our own list as empty if the query has failed. A proxy for our member is still not
+    // taken for another cluster: it fails in the same way, or lists our member.
+    let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
+
+    let mut others = Vec::new();
+    for (address, list) in addresses.iter().zip(lists) {
+        if let Ok(list) = list
+            && !list.is_empty()
+            && list.is_disjoint(&ours)
+            && list.iter().all(|(member, _)| *member != own)
+        {
+            others.push(*address);
+        }
+    }
+    others
+}

@@ -1,0 +1,183 @@
+//! Finds the members of the cluster outside the overlay, and the rules of `strict` that would keep
+//! plaintext from them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::alertmanager::census::{self, Answer, Identity};
+use crate::alertmanager::memberlist::{self, Alive, Member};
+use crate::alertmanager::observe::observed;
+use crate::alertmanager::observe::sockets::{Socket, Sockets};
+use crate::config::model::Config;
+use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::fetch_label;
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::alertmanager::{
+    Member as LocalMember, Owner, Stray, StrayState, Strict, StrictRule,
+};
+use crate::health::status::{PeerStatus, Status};
+use crate::overlay;
+use crate::process::{LastKnownGood, Removed};
+use crate::sys::{accounts, parallel};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The member lists of the local Alertmanager, and of those that answer on the overlay.
+struct Survey {
+    listed_here: Alive,
+    label: String,
+    /// The peers' members that answer on the overlay, although the local member does not list them
+    /// at that address.
+    responders: Vec<Responder>,
+}
+
+struct Responder {
+    machine: String,
+    answer: Answer,
+}
+
+/// Returns the members outside the overlay. `member` is the local one, if that was found.
+pub(super) fn find(
+    facts: &Facts,
+    status: &Status,
+    netns: &OverlayNetns,
+    member: Option<&LocalMember>,
+) -> Vec<Stray> {
+    let Some(config) = &facts.config else { return Vec::new() };
+    let survey = Survey::take(facts, reachable_members(facts, config, status), netns, member);
+    let mut addresses = observed::strays(config, survey.lists());
+
+    // Ignore the addresses of removed machines: the firewall blocks them, so they get no plaintext.
+    let removed = Removed::listed(&LastKnownGood::of(&config.path, facts.last_good_path.parent()));
+    addresses.retain(|address| !removed.contains(&address.ip().into()));
+
+    parallel::map(addresses, |address| {
+        if let Some(Responder { machine, answer }) = survey.responder_at(address) {
+            let state = if answer.listed.len() == 1 { StrayState::Alone } else { StrayState::Live };
+            return Stray { address, machine: Some(machine.clone()), state };
+        }
+        if member.is_some_and(|member| member.advertised == Some(address)) {
+            let machine = config.interface.machine.clone();
+            return Stray { address, machine, state: StrayState::Live };
+        }
+
+        let has_ip = |peer: &&PeerStatus| {
+            peer.endpoint.is_some_and(|endpoint| endpoint.ip() == address.ip())
+        };
+        let machine = status.peers.iter().find(has_ip).map(|peer| peer.label().to_owned());
+        Stray { address, machine, state: survey.probe(address, config, netns) }
+    })
+}
+
+impl Survey {
+    /// Queries the `members` that the local Alertmanager does not list.
+    ///
+    /// A stray member still answers on its overlay address, also when `strict` keeps it out of the
+    /// local list.
+    fn take(
+        facts: &Facts,
+        mut members: Vec<Member>,
+        netns: &OverlayNetns,
+        local: Option<&LocalMember>,
+    ) -> Self {
+        // Do not count the local member as a stray if it is alone, because it sends no gossip.
+        let listed_here = local.and_then(|local| local.listed.clone());
+        let listed_here = listed_here.filter(|listed| listed.len() > 1).unwrap_or_default();
+        members.retain(|member| listed_here.iter().all(|(address, _)| *address != member.address));
+
+        let label = match local {
+            Some(local) => local.label.clone(),
+            None => fetch_label(&facts.interface).unwrap_or_default(),
+        };
+        // Another check reports that the namespace cannot be entered.
+        let answers = netns.inside(|| census::take(&members, &label, TIMEOUT)).unwrap_or_default();
+
+        let mut responders = Vec::new();
+        for (member, answer) in members.into_iter().zip(answers) {
+            // Skip a member that does not answer. Another check reports it as missing from the
+            // local list.
+            if let Ok(answer) = answer {
+                responders.push(Responder { machine: member.name, answer });
+            }
+        }
+        Self { listed_here, label, responders }
+    }
+
+    fn lists(&self) -> impl Iterator<Item = &Alive> {
+        self.responders.iter().map(|responder| &responder.answer.listed).chain([&self.listed_here])
+    }
+
+    /// Returns the responder that advertises an address.
+    fn responder_at(&self, address: SocketAddr) -> Option<&Responder> {
+        let is_there = |(advertised, _): &Identity| *advertised == address;
+        self.responders
+            .iter()
+            .find(|responder| responder.answer.identity.as_ref().is_some_and(is_there))
+    }
+
+    /// Pings a listed member outside the overlay.
+    fn probe(&self, address: SocketAddr, config: &Config, netns: &OverlayNetns) -> StrayState {
+        if config.is_strict() {
+            return StrayState::Unknown;
+        }
+
+        let names: BTreeSet<_> = self.lists().flatten().filter(|(at, _)| *at == address).collect();
+        let state = || {
+            if !census::live(names, &self.label).is_empty() {
+                StrayState::Live
+            } else if memberlist::speaks_tls(address) {
+                StrayState::Tls
+            } else {
+                StrayState::Gone
+            }
+        };
+        netns.inside(state).unwrap_or(StrayState::Unknown)
+    }
+}
+
+/// Returns the members of the healthy peers with which the filter allows gossip.
+fn reachable_members(facts: &Facts, config: &Config, status: &Status) -> Vec<Member> {
+    let mut members = Vec::new();
+    for peer in status.peers.iter().filter(|peer| peer.up && peer.trouble.is_none()) {
+        if let Some((_, block)) = facts.configured(peer)
+            && block.has_alertmanager
+            && config
+                .rules_for(block)
+                .is_none_or(|rules| config.gossip_refused_by(rules).is_empty())
+            && let Some(ip) = config.address_of(block)
+        {
+            let address = SocketAddr::new(ip, config.gossip_port());
+            members.push(Member { name: peer.label().to_owned(), address });
+        }
+    }
+    members
+}
+
+/// Reads the installed rules of `strict`, and the owner of the member's gossip socket.
+pub(super) fn strict(facts: &Facts, netns: &OverlayNetns) -> Strict {
+    let read = || {
+        let rule = match overlay::installed_strict(&facts.interface) {
+            Ok(Some(users)) => StrictRule::On(users),
+            Ok(None) => StrictRule::Off,
+            Err(_) => StrictRule::Unreadable,
+        };
+        (rule, facts.config.as_ref().and_then(gossip_uid))
+    };
+    let (rule, uid) = netns.inside(read).unwrap_or_default();
+
+    let name = |uid| matches!(netns, OverlayNetns::Own).then(|| accounts::name(uid));
+    Strict { rule, owner: uid.map(|uid| Owner { uid, name: name(uid) }) }
+}
+
+/// Returns the uid of the gossip socket that the overlay reaches.
+fn gossip_uid(config: &Config) -> Option<u32> {
+    let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+    let sockets = Sockets::list(own.port()).ok()?;
+    let is_reached = |Socket { address, .. }: &&Socket| {
+        address.port() == own.port()
+            && (address.ip().is_unspecified() || config.is_in_overlay(address.ip()))
+    };
+    let socket = sockets.accepting(own).next().or_else(|| sockets.tcp.iter().find(is_reached))?;
+    Some(socket.uid)
+}

@@ -1,0 +1,68 @@
+//! Inspects the process of `hushwire run`, and the Alertmanager that it has started.
+
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::thread::CapabilitySet;
+
+use super::files;
+use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::observe::listeners;
+use crate::alertmanager::observe::run_process::RunProcess;
+use crate::config::model::Config;
+use crate::config::{self, parser};
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::alertmanager::{Alertmanager, Member, State};
+use crate::doctor::facts::supervisor::{PortHolder, Supervisor};
+
+/// Returns `None` unless a `hushwire run` uses the configuration file.
+pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supervisor> {
+    let run = facts.deployment.is_run().then(|| RunProcess::find(&facts.path))??;
+    let member = run.member();
+    let is_member_alone = run.is_member_alone();
+
+    // With all of root's capabilities, the program that has the port is known already.
+    let is_holder_known =
+        matches!(alertmanager.member, Some(Member { state: State::PortHeld { .. }, .. }));
+    let in_use = facts.config.as_ref().filter(|_| facts.status().is_some());
+
+    Some(Supervisor {
+        is_unprivileged: !run.is_root() && run.lacks(CapabilitySet::NET_ADMIN),
+        cannot_signal: run.is_root()
+            && run.lacks(CapabilitySet::KILL)
+            && member.is_some_and(|member| member.uid() != Some(0)),
+        flags: member.map(|member| member.flags()),
+        is_member_alone,
+        port_holder: in_use.filter(|_| is_member_alone && !is_holder_known).and_then(port_holder),
+        first_deploy: run.is_first_deploy().then(|| run.given_flags()),
+        files: run.member_files().map(|member| files::of_supervised(&member)).unwrap_or_default(),
+        readable_keys: member.map(|member| readable_keys(member, &facts.path)).unwrap_or_default(),
+    })
+}
+
+/// Returns the listener on the gossip address. Alertmanager runs alone, so that is another program.
+fn port_holder(config: &Config) -> Option<PortHolder> {
+    let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+    let holder = listeners::all().into_iter().find(|listener| listener.accepts(own))?;
+    Some(PortHolder {
+        program: holder.process.map(|process| process.name()),
+        address: holder.address,
+    })
+}
+
+fn readable_keys(member: Process, path: &Path) -> Vec<PathBuf> {
+    // Another check reports an invalid file.
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    let (Ok(parsed), Some(ids)) = (parsed, member.credentials()) else { return Vec::new() };
+
+    let is_readable = |key: &PathBuf| {
+        // Check the file's owner and mode first, because `is_denied` works only with the privilege
+        // to change users.
+        let may_be_readable = key
+            .metadata()
+            .is_ok_and(|file| Some(file.uid()) == member.uid() || file.mode() & 0o044 != 0);
+        may_be_readable && !ids.is_denied(key)
+    };
+    parsed.key_files.all.iter().map(|file| path.with_file_name(file)).filter(is_readable).collect()
+}

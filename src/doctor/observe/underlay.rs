@@ -1,0 +1,82 @@
+//! Resolves the endpoints of all machines, and reads this machine's uplinks. They can show the
+//! likely cause of a silent peer.
+
+use std::fs;
+
+use super::{dns, kernel};
+use crate::config::{self, Peer, parser};
+use crate::doctor::facts::Facts;
+use crate::doctor::facts::cluster_view::ClusterView;
+use crate::doctor::facts::tunnels::{Endpoints, PeerProbe, StrictUplink, Tunnel, Underlay};
+use crate::overlay;
+use crate::sys::parallel;
+
+/// Inspects the underlay if any two machines receive nothing from each other.
+pub(super) fn inspect(facts: &Facts, view: &ClusterView, probes: &[PeerProbe]) -> Underlay {
+    let has_silence = view.diagnoses.iter().any(|diagnosis| diagnosis.kind.is_silence())
+        || probes.iter().any(|probe| matches!(probe.tunnel, Tunnel::Silent(_)));
+    let Some(config) = facts.config.as_ref().filter(|_| has_silence) else {
+        return Underlay::default();
+    };
+
+    // Parse the file for all machines, because this machine's configuration lacks its own
+    // endpoints. Another check reports errors in the file.
+    let shared =
+        config::read(&config.path).and_then(|text| parser::parse_for_all(&text, &config.path));
+    let machines = shared.map(|shared| shared.peers).unwrap_or_default();
+
+    let mut underlay = Underlay::default();
+    for (machine, endpoints) in machines.iter().zip(parallel::map(&machines, resolve)) {
+        if config.interface.public_key.is_some_and(|key| machine.has_key(&key)) {
+            underlay.strict_uplink = strict_uplink(&endpoints);
+            underlay.own = Some(endpoints);
+        } else {
+            underlay.peers.insert(machine.label(), endpoints);
+        }
+    }
+    underlay
+}
+
+fn resolve(machine: &Peer) -> Endpoints {
+    parallel::map(machine.udp_endpoints(), |endpoint| {
+        // The probe of the endpoints finds a name that does not resolve.
+        let resolved = dns::resolve(&endpoint.to_string()).unwrap_or_default();
+        resolved.iter().map(|address| address.ip()).collect()
+    })
+}
+
+/// Returns an uplink for these endpoints that lacks the default route, and has a strict reverse
+/// path filter. The kernel's drop counter is no substitute: it does not count dropped ARP requests.
+fn strict_uplink(own: &Endpoints) -> Option<StrictUplink> {
+    let defaults = default_interfaces(&kernel::read_net("route"));
+    let mut local = overlay::addresses_of_others(overlay::is_hushwires);
+    local.retain(|(address, _)| address.is_ipv4() && own.iter().any(|all| all.contains(address)));
+    // If this machine is behind a NAT router, no interface has an endpoint's address. Then consider
+    // every interface with a default route.
+    let uplinks = if local.is_empty() {
+        defaults.clone()
+    } else {
+        local.into_iter().map(|(_, interface)| interface).collect()
+    };
+
+    let default = defaults.into_iter().next()?;
+    let name = uplinks.into_iter().find(|uplink| *uplink != default && is_strict(uplink))?;
+    Some(StrictUplink { name, default })
+}
+
+/// Returns the interfaces of the default routes in `/proc/net/route`, which lists the preferred one
+/// first.
+fn default_interfaces(routes: &str) -> Vec<String> {
+    let interface = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [interface, _, _, _, _, _, _, "00000000", ..] => Some(interface.to_owned()),
+        _ => None,
+    };
+    routes.lines().filter_map(interface).collect()
+}
+
+/// Returns true if the reverse path filter of an interface is strict.
+fn is_strict(interface: &str) -> bool {
+    let mode = |name| fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter")).ok();
+    // The higher of the two values applies: 1 is strict, and 2 is loose.
+    mode(interface).max(mode("all")).is_some_and(|mode| mode.trim() == "1")
+}
