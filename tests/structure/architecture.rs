@@ -1,5 +1,5 @@
-//! Checks what the modules of `src/` import: the privilege boundary, the layers, and that there is
-//! no cycle.
+//! Checks what the modules of `src/` import: the privilege boundary, the layers, that the rules of
+//! `doctor` do no I/O, and that there is no cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,6 +23,20 @@ const PARENT_MAY_USE: &str = "
 const PARENT_MUST_NOT_NAME: &str =
     "Read accept incoming peek read_exact read_to_end recv_from recvmsg";
 
+/// What the facts and the rules of `doctor` may use. None of it does I/O.
+const JUDGE_MAY_USE: &str = "
+    doctor::facts:: doctor::finding:: doctor::judge:: cause:: text::{list, shell, wrap} health::
+    deployment::{Advice, Deployment, Machine, platform::Platform} overlay::Users control::uapi::ClientError
+    config::{DEFAULT_GOSSIP_PORT, Errors, Netns, Peer, model::Config, netns::{Selector, is_podman}}
+    container::engine::{Details, volumes_from::{BadReference, GUIDE}}
+    alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT}
+    alertmanager::flags::{Flags, Migration, START_DELAY, parse_address, parse_duration} alertmanager::launch::timers::
+    alertmanager::{live_cluster::NextStep, memberlist::Alive, observe::{api::Labels, observed::stale}}";
+
+/// The ways to do I/O with the standard library, or with one of the types above.
+const JUDGE_MUST_NOT_NAME: &str = "fs io thread rustix libc Command Instant SystemTime TcpStream UdpSocket
+    UnixStream File exists try_exists is_file is_dir metadata canonicalize read_link read_dir detect parse_in";
+
 /// This checks names, not behaviour: it would pass if the parent read a key file with
 /// `std::fs::read`.
 #[test]
@@ -33,6 +47,42 @@ fn parent_names_only_allowed_items_and_no_receiving_call() {
     assert!(parent.len() > 10, "only {} files found", parent.len());
     for module in parent {
         assert_eq!(breaches(module), [""; 0], "in {}", module.path);
+    }
+}
+
+#[test]
+fn doctor_judges_without_io() {
+    let is_pure = |path: &str| is_within(path, "doctor::judge") || is_within(path, "doctor::facts");
+    // The scene is the fixture of the rules' tests.
+    let mut pure = modules();
+    pure.retain(|module| is_pure(&module.path) && module.path != "doctor::judge::scene");
+    assert!(pure.len() > 20, "only {} files found", pure.len());
+    for module in &pure {
+        assert_eq!(io_in(module), [""; 0], "in {}", module.path);
+    }
+}
+
+/// The probes return data. Only the rules can build a check, because its type is private to them.
+#[test]
+fn doctor_observes_without_verdicts() {
+    for module in modules().iter().filter(|module| is_within(&module.path, "doctor::observe")) {
+        let verdicts = module.uses.iter().filter(|used| is_within(used, "doctor::finding"));
+        assert_eq!(verdicts.collect::<Vec<_>>(), [""; 0], "in {}", module.path);
+    }
+}
+
+#[test]
+fn io_in_a_rule_is_found() {
+    for code in [
+        "fn f() { std::fs::read(path); }",
+        "fn f() { Path::new(LAUNCHER).exists(); }",
+        "use std::net::TcpStream;",
+        "use crate::overlay; fn f() { overlay::has_firewall(name); }",
+        "use crate::alertmanager::observe::discover::Process;",
+        "use crate::deployment::platform::Platform; fn f() { Platform::detect(); }",
+        "fn f() { super::super::observe::observe(facts); }",
+    ] {
+        assert_ne!(io_in(&Module::parse("doctor::judge::x".into(), code)), [""; 0], "{code}");
     }
 }
 
@@ -225,8 +275,22 @@ fn sibling_modules_do_not_import_each_other_in_a_cycle() {
 
 /// Returns what a module of the parent uses although it must not.
 fn breaches(module: &Module) -> Vec<String> {
-    let (mut allowed, tokens) =
-        (Vec::new(), tokenize(&PARENT_MAY_USE.replace(":: ", "::* ").replace("::\n", "::*\n")));
+    let mut found = outside_of(module, PARENT_MAY_USE, PARENT_MUST_NOT_NAME);
+    // Signals have a `recv` too, without arguments.
+    let receives = module.tokens.windows(3).filter(|call| call[0] == "recv" && call[2] != ")");
+    found.extend(receives.map(|call| call[0].clone()));
+    found
+}
+
+/// Returns the names by which a pure module of `doctor` could do I/O.
+fn io_in(module: &Module) -> Vec<String> {
+    outside_of(module, JUDGE_MAY_USE, JUDGE_MUST_NOT_NAME)
+}
+
+/// Returns the paths that a module uses although `may_use` lacks them, and its `forbidden` words.
+fn outside_of(module: &Module, may_use: &str, forbidden: &str) -> Vec<String> {
+    let tokens = tokenize(&may_use.replace(":: ", "::* ").replace("::\n", "::*\n"));
+    let mut allowed = Vec::new();
     let mut rest = &tokens[..];
     while !rest.is_empty() {
         rest = use_tree(rest, "", &mut allowed);
@@ -235,14 +299,14 @@ fn breaches(module: &Module) -> Vec<String> {
         // Naming a module uses nothing of it yet.
         allowed
             .iter()
-            .any(|(it, _)| is_within(used, it.trim_end_matches("::*")) || is_within(it, used))
+            .any(|(path, _)| is_within(used, path.trim_end_matches("::*")) || is_within(path, used))
     };
     let paths = module.uses.iter().filter(|used| !is_allowed(used));
-    let words =
-        module.tokens.iter().filter(|it| PARENT_MUST_NOT_NAME.split(' ').any(|word| word == *it));
-    // Signals have a `recv` too, without arguments.
-    let receives = module.tokens.windows(3).filter(|it| it[0] == "recv" && it[2] != ")");
-    paths.chain(words).chain(receives.map(|it| &it[0])).cloned().collect()
+    let words = module
+        .tokens
+        .iter()
+        .filter(|token| forbidden.split_whitespace().any(|word| word == *token));
+    paths.chain(words).cloned().collect()
 }
 
 /// Returns the names by which a module could load a key although it must not.

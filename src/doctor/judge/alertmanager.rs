@@ -205,3 +205,141 @@ fn other_launcher() -> Check {
          from its next start"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Findings, Scene, address, after, listed};
+    use super::*;
+    use crate::alertmanager::flags::Migration;
+    use crate::config::strict::Strict;
+    use crate::doctor::facts::alertmanager::{ContainerStart, Starter, StrayState};
+    use crate::doctor::facts::host::ContainerId;
+    use crate::doctor::finding::Verdict::{Failed, Warning};
+
+    fn moved_to(open: Option<&str>, change: impl FnOnce(&mut Scene)) -> Findings {
+        after(|scene| {
+            scene.move_member_to(open);
+            change(scene);
+        })
+    }
+
+    #[test]
+    fn absent_member_gets_the_fix_for_what_starts_it() {
+        let in_container = Starter::Container;
+        let id = ContainerId { engine: "docker", id: "1e5".into() };
+        let attach_target = Some("docker:am".into());
+        for (starter, fix) in [
+            (Starter::Unknown, "run `hushwire attach UNIT`"),
+            (Starter::Known("restart am.service".into()), "restart am.service"),
+            (in_container(ContainerStart::Wrapped("edit start.sh".into())), "edit start.sh"),
+            (
+                in_container(ContainerStart::WithoutLauncher { attach_target }),
+                "`hushwire attach docker:am` prints",
+            ),
+            (in_container(ContainerStart::WithLauncher(id)), "`docker restart 1e5`"),
+            (in_container(ContainerStart::Empty), "read the container's log"),
+        ] {
+            moved_to(None, |scene| scene.member().starter = starter)
+                .fails(Cause::NoAlertmanager, fix);
+        }
+    }
+
+    #[test]
+    fn launcher_explains_why_the_member_is_not_on_the_overlay() {
+        let refused = Launch::Refused { message: "old flags".into(), fix: "free the port".into() };
+        for (launch, cause, words) in [
+            (Launch::Alone { fix: None }, Cause::RunningAlone, "its log has the reason"),
+            (Launch::Alone { fix: Some("restart it".into()) }, Cause::RunningAlone, "restart it"),
+            (Launch::Migrating(Migration::Listen), Cause::Migration, "--migrate listen"),
+            (refused, Cause::Migration, "old flags\nfree the port"),
+        ] {
+            moved_to(None, |scene| scene.seen.alertmanager.launch = Some(launch))
+                .fails(cause, words);
+        }
+    }
+
+    #[test]
+    fn open_port_says_who_can_join() {
+        moved_to(Some("[::]:9094"), |_| ())
+            .fails(Cause::OpenPort, "so hosts other than peers can join");
+        moved_to(None, |scene| scene.open_port("alertmanager", "[::]:9094").is_cut_off = true)
+            .fails(Cause::OpenPort, "strict keeps it out of every cluster");
+        after(|scene| _ = scene.open_port("haproxy", "192.0.2.1:9094"))
+            .fails(Cause::OpenPort, "haproxy listens on 192.0.2.1:9094: if it forwards");
+    }
+
+    #[test]
+    fn listener_on_a_wrong_overlay_address_is_no_open_port() {
+        moved_to(Some("10.99.0.2:9094"), |_| ())
+            .fails(Cause::PeerAddress, "the address of machine2");
+        moved_to(None, |scene| {
+            scene.open_port("alertmanager", "10.98.0.1:9094").is_outdated = true
+        })
+        .fails(Cause::OutdatedAddress, "no longer has");
+    }
+
+    #[test]
+    fn member_that_cannot_work_has_a_single_failure() {
+        after(|scene| scene.member().state = State::Hung).fails(Cause::Hung, "too many open files");
+        after(|scene| {
+            scene.member().state =
+                State::PortHeld { message: "kafka".into(), fix: "move it".into() }
+        })
+        .fails(Cause::PortInUse, "kafka\nmove it");
+    }
+
+    #[test]
+    fn live_cluster_is_one_failure_with_the_next_step() {
+        moved_to(Some("[::]:9094"), |scene| {
+            scene.member().state = State::Absent(Some(NextStep::Member("move them".into())));
+            scene.add_stray("192.0.2.2:9094", StrayState::Live);
+        })
+        .fails(Cause::OpenPort, "; still in plaintext: machine2\nmove them");
+    }
+
+    #[test]
+    fn guess_about_a_container_never_replaces_the_fix() {
+        moved_to(None, |scene| {
+            scene.member().state = State::Absent(Some(NextStep::Guess("If so".into())))
+        })
+        .fails(Cause::NoAlertmanager, "`hushwire exec`\nIf so");
+    }
+
+    #[test]
+    fn own_member_outside_the_overlay_is_mentioned_with_its_cause() {
+        after(|scene| {
+            scene.member().advertised = Some(address("192.0.2.1:9094"));
+            scene.add_stray("192.0.2.1:9094", StrayState::Live);
+        })
+        .fails(Cause::AdvertisedAddress, "it advertises 192.0.2.1:9094; member 192.0.2.1:9094");
+    }
+
+    #[test]
+    fn sidecar_takes_a_member_on_all_addresses_for_a_first_deploy() {
+        moved_to(Some("[::]:9094"), |scene| {
+            scene.facts.deployment = Deployment::Sidecar;
+            scene.config().strict = Strict::Off;
+            scene.cut_tunnel();
+            scene.change_peer(|peer| peer.last_heard = None);
+            scene.add_stray("192.0.2.2:9094", StrayState::Live);
+        })
+        .are(&[Warning(Cause::Silent), Failed(Cause::OpenForFirstDeploy)]);
+    }
+
+    #[test]
+    fn member_that_lists_only_itself_gets_a_warning() {
+        after(|scene| scene.member().listed = listed(&["10.99.0.1:9094"]))
+            .warns(Cause::NoOtherMember, "runs alone");
+    }
+
+    #[test]
+    fn what_cannot_be_judged_is_not_passed() {
+        after(|scene| scene.listening().has_other_launcher = true)
+            .notes("`hushwire install-launcher");
+        after(|scene| {
+            scene.seen.alertmanager.member = None;
+            scene.seen.alertmanager.not_entered = Some("run this as root");
+        })
+        .skips("Alertmanager: not checked: run this as root");
+    }
+}

@@ -353,3 +353,167 @@ fn attach_command(netns: &str, config: &Config) -> String {
     }
     format!("`{command}`")
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::scene::{Findings, Scene, after, details};
+    use super::*;
+    use crate::doctor::finding::Verdict::{Failed, Note};
+    use crate::health::warning::{Outside, Warning};
+
+    /// Judges a machine whose interface has no container.
+    fn detached(change: impl FnOnce(&mut Scene)) -> Findings {
+        after(|scene| {
+            scene.detach();
+            scene.setup().is_member_missing = true;
+            change(scene);
+        })
+    }
+
+    fn failed_to_start(change: impl FnOnce(&mut Scene)) -> Findings {
+        detached(|scene| {
+            scene.container().details =
+                details(json!({"State": {"Running": false, "Error": "bad\nmount"}}));
+            change(scene);
+        })
+    }
+
+    #[test]
+    fn mistake_in_the_definition_replaces_its_symptoms() {
+        let mistake = Cause::ContainerSetup;
+        failed_to_start(|_| ()).fails(mistake, "cannot start: bad mount");
+        failed_to_start(|scene| scene.container().mounts_launcher = false)
+            .fails(mistake, "- /opt/hushwire:/opt/hushwire:ro");
+        failed_to_start(|scene| scene.setup().lacks_launcher = true)
+            .fails(mistake, "`hushwire attach docker:am`");
+        detached(|scene| scene.container().finds_addresses = false)
+            .fails(mistake, "- /var/lib/hushwire:");
+
+        let restarting =
+            json!({"State": {"Restarting": true}, "Config": {"Entrypoint": [LAUNCHER]}});
+        detached(|scene| scene.container().details = details(restarting))
+            .fails(mistake, "no --config.file");
+    }
+
+    #[test]
+    fn interface_must_go_to_the_container_with_the_launcher() {
+        detached(|scene| scene.container().gets_interface = false)
+            .fails(Cause::ContainerSetup, "Or add `container_name: am`");
+        detached(|scene| {
+            scene.setup().selected = Some(details(json!({})));
+            scene.setup().all.clear();
+        })
+        .fails(Cause::ContainerSetup, "which runs no Alertmanager");
+    }
+
+    #[test]
+    fn other_container_is_only_a_hint() {
+        detached(|scene| {
+            scene.setup().running = Some("Alertmanager runs in container b".into());
+            scene.setup().all.clear();
+        })
+        .fails(
+            Cause::NoInterface,
+            "again\nAlertmanager runs in container b. For this machine's member",
+        );
+        detached(|scene| {
+            scene.state().warnings.push(Warning::outside(Outside::Plaintext, &Default::default()));
+            scene.seen.alertmanager.other_containers.push("1e5".into());
+        })
+        .are(&[Failed(Cause::NoInterface), Failed(Cause::OpenPort), Note])
+        .says("`docker ps --filter publish=9094`");
+    }
+
+    #[test]
+    fn socket_of_a_user_explains_the_missing_interface() {
+        let socket = UnusableSocket {
+            unit: "hushwire".into(),
+            path: "/run/user/1".into(),
+            reason: "hidden".into(),
+        };
+        detached(|scene| scene.seen.containers.unusable_socket = Some(socket))
+            .fails(Cause::ContainerSetup, "use `hushwire run` instead");
+    }
+
+    #[test]
+    fn idle_driver_gets_the_command_for_its_state() {
+        for (driver, fix) in [
+            (IdleDriver::DockerStopped, "`systemctl start docker`"),
+            (
+                IdleDriver::Container { name: "am".into(), state: "exited".into() },
+                "`docker logs am`",
+            ),
+            (IdleDriver::EmptyNetwork("net".into()), "no container is on the network net"),
+            (IdleDriver::OtherDriver("bridge".into()), "docker network rm gossip"),
+            (IdleDriver::NoNetwork, "as after a prune"),
+            (IdleDriver::Unknown("busy".into()), "cannot ask Docker for the reason: busy"),
+        ] {
+            detached(|scene| scene.seen.host.idle_driver = Some(driver))
+                .fails(Cause::NoInterface, fix);
+        }
+    }
+
+    #[test]
+    fn working_container_gets_its_risks() {
+        let risk = Cause::ContainerSetup;
+        after(|scene| _ = scene.container()).passes("");
+        after(|scene| scene.setup().example_configuration = Some("/am.yml".into()))
+            .warns(risk, "pages nobody");
+        after(|scene| scene.container().ephemeral_storage = Some("/data".into()))
+            .warns(risk, "loses its storage");
+        after(|scene| scene.container().waits = false).warns(risk, "add --wait=30");
+        after(|scene| scene.container().anonymous_volume = Some("1e5".into()))
+            .notes("by its name, 1e5");
+        after(|scene| {
+            scene.container().details = details(json!({"HostConfig": {"PortBindings": {}}}))
+        })
+        .notes("publishes no port");
+        after(|scene| {
+            scene.container().details = details(json!({"HostConfig": {"RestartPolicy": {}}}))
+        })
+        .notes("restart: always");
+    }
+
+    #[test]
+    fn published_gossip_port_is_blamed_on_its_container() {
+        after(|scene| {
+            scene.open_port("docker-proxy", "0.0.0.0:9094");
+            scene.container().details =
+                details(json!({"HostConfig": {"PortBindings": {"9094/udp": []}}}));
+        })
+        .fails(Cause::OpenPort, "container am still publishes port 9094");
+    }
+
+    #[test]
+    fn stop_timeout_is_requested_only_where_the_container_would_show_it() {
+        let with = |labels| {
+            after(|scene| {
+                scene.container().stops_too_fast = true;
+                scene.container().details = details(json!({"Config": {"Labels": labels}}));
+            })
+        };
+        let service = "com.docker.compose.service";
+
+        with(json!({})).notes("--stop-timeout 30");
+        with(json!({service: "am"})).notes("stop_grace_period: 30s");
+        with(json!({service: "am", "io.podman.compose.project": "a"})).passes("");
+        with(json!({"com.docker.swarm.task.id": "1"})).passes("");
+    }
+
+    #[test]
+    fn reference_to_itself_fails_and_to_a_deleted_container_warns() {
+        let with = |reference| {
+            let replacement = vec!["--volume a:/data".into()];
+            let container = VolumesFrom { name: "am".into(), reference, replacement };
+            after(|scene| scene.seen.containers.bad_references.push(container))
+        };
+        with(BadReference::Itself).fails(Cause::VolumesFrom, "\n    --volume a:/data");
+        with(BadReference::Deleted).warns(Cause::VolumesFrom, "a deleted container");
+        after(|scene| scene.seen.containers.stored_self_references.push("am".into()))
+            .fails(Cause::VolumesFrom, "Loading containers");
+        after(|scene| scene.seen.containers.error = Some("no answer".into()))
+            .skips("containers not checked");
+    }
+}

@@ -68,3 +68,55 @@ fn redirect(facts: &Facts, firewall_fix: &str) -> Check {
     Check::failed(Cause::Redirect, context)
         .with_fix(Advice::ExemptPort(port).or(&facts.deployment, fix))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Scene, after};
+    use super::*;
+    use crate::doctor::facts::tunnels::Tunnel;
+    use crate::health::cluster::GossipPort;
+    use crate::tunnel::Trouble;
+
+    #[test]
+    fn failure_is_listed_under_the_machine_that_needs_the_fix() {
+        after(|scene| {
+            scene.cut_tunnel();
+            scene.observe(Trouble::PresharedKey);
+            scene.probe().tunnel = Tunnel::Diagnosed;
+        })
+        .fails(Cause::PresharedKey, "machine2: machine");
+        after(|scene| scene.report().attached = false)
+            .fails(Cause::NoInterface, "machine2: the overlay interface");
+    }
+
+    #[test]
+    fn connection_to_the_gossip_port_overrides_the_report() {
+        after(|scene| scene.report().gossip_port = GossipPort::Closed).passes("");
+        after(|scene| scene.traffic().port = GossipPort::Closed)
+            .fails(Cause::NoAlertmanager, "start it on machine2");
+    }
+
+    #[test]
+    fn unanswered_connection_is_a_firewall_only_if_something_else_passes() {
+        let drop = |scene: &mut Scene| scene.traffic().port = GossipPort::Dropped;
+        after(drop).fails(Cause::ConnectionsUnanswered, "allow hush0 on machine2");
+        after(|scene| {
+            drop(scene);
+            scene.replies().count = 0;
+            scene.cluster().cluster.machines[1].report = None;
+        })
+        .fails(Cause::NoReply, "answers nothing");
+    }
+
+    #[test]
+    fn refusals_of_our_own_filter_point_to_a_redirect() {
+        after(|scene| {
+            scene.status().interface.gossip_port = GossipPort::Dropped;
+            scene.seen.firewalls.is_filter_refusing = true;
+        })
+        .fails(
+            Cause::Redirect,
+            "exempt TCP port 9094 from the redirect. If there is none, allow hush0",
+        );
+    }
+}

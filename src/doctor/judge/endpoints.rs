@@ -73,3 +73,104 @@ fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {
     Check::failed(cause, Context { machine: peer.label(), peer: THIS_MACHINE, detail })
         .about(Subject::Peer(peer.label().to_owned()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Scene, address, after};
+    use super::*;
+    use crate::doctor::facts::tunnels::Tunnel;
+    use crate::doctor::finding::Verdict::Failed;
+    use crate::health::state::Fallback;
+
+    fn set_fallback(scene: &mut Scene, state: Fallback) {
+        let key = scene.probe().peer.public_key.clone();
+        scene.state().fallbacks.insert(key, state);
+    }
+
+    #[test]
+    fn fault_of_the_only_endpoint_replaces_the_silence() {
+        let at = address("192.0.2.2:51820");
+        let endpoint = || "b.example.org:51820".to_owned();
+        for (fault, cause, words) in [
+            (Fault::NeverConnected, Cause::NeverConnected, "machine2 has no endpoint"),
+            (
+                Fault::Unresolved { endpoint: endpoint(), error: "no".into() },
+                Cause::Unresolved,
+                "51820: no",
+            ),
+            (
+                Fault::Stale { endpoint: endpoint(), resolved: at, used: at },
+                Cause::StaleAddress,
+                "hushwire uses",
+            ),
+            (
+                Fault::Loopback { endpoint: endpoint(), ip: at.ip() },
+                Cause::EndpointLoops,
+                "this machine itself",
+            ),
+            (
+                Fault::InOverlay { endpoint: endpoint(), ip: at.ip() },
+                Cause::EndpointInOverlay,
+                "is 192.0.2.2",
+            ),
+            (
+                Fault::Blocked { address: at, firewalls: Vec::new() },
+                Cause::UnderlayFirewall,
+                "udp dport 51820",
+            ),
+            (Fault::PortUnreachable(at), Cause::PortUnreachable, "start hushwire on machine2"),
+        ] {
+            after(|scene| {
+                scene.cut_tunnel();
+                scene.probe().tunnel = Tunnel::Silent(vec![Some(fault)]);
+                scene.probe().tcp_faults.push(Fault::TcpSilent(at));
+            })
+            .fails(cause, words);
+        }
+    }
+
+    #[test]
+    fn unexplained_silence_stays_beside_the_other_faults() {
+        let at = address("192.0.2.2:51820");
+        after(|scene| {
+            scene.cut_tunnel();
+            scene.probe().tunnel = Tunnel::Silent(vec![None, Some(Fault::PortUnreachable(at))]);
+            scene.probe().tcp_faults.push(Fault::TcpRefused(at));
+        })
+        .are(&[
+            Failed(Cause::PortUnreachable),
+            Failed(Cause::Silent),
+            Failed(Cause::TcpRefused),
+        ]);
+    }
+
+    #[test]
+    fn spare_endpoint_is_checked_while_the_peer_is_up() {
+        let with = |fault| {
+            after(|scene| {
+                scene.probe().tunnel = Tunnel::Up { spare_faults: vec![fault], traffic: None }
+            })
+        };
+        with(Fault::SpareUnreachable(address("192.0.2.9:1")))
+            .fails(Cause::SpareUnreachable, "192.0.2.9:1");
+        with(Fault::SlowDns { endpoint: "b:1".into(), error: "2 s".into() })
+            .notes("DNS is slow for b:1");
+        after(|scene| scene.change_peer(|peer| peer.silent_endpoints.push(address("192.0.2.9:1"))))
+            .notes("did not answer when last tried");
+    }
+
+    #[test]
+    fn fallback_without_a_connection_fails_with_its_reason() {
+        let with = |faults| {
+            after(|scene| {
+                set_fallback(scene, Fallback::Down);
+                scene.probe().tcp_faults = faults;
+            })
+        };
+        let at = address("192.0.2.2:443");
+        with(Vec::new()).fails(Cause::NoTcpFallback, "its port is open");
+        with(vec![Fault::TcpSilent(at)]).fails(Cause::NoTcpFallback, "open this port on machine2");
+        with(vec![Fault::TcpRefused(at)]).fails(Cause::NoTcpFallback, "if another program has it");
+        after(|scene| set_fallback(scene, Fallback::Connecting)).skips("it is connecting");
+    }
+}

@@ -48,3 +48,44 @@ fn storage(Storage { path, access }: &Storage) -> Check {
         Access::Unwritable => failure,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::after;
+    use super::*;
+
+    fn storage(access: Access) -> Option<Storage> {
+        Some(Storage { path: "/data".into(), access })
+    }
+
+    #[test]
+    fn unwritable_storage_is_a_warning_with_the_fix_for_its_cause() {
+        for (access, fix) in [
+            (Access::ReadOnly { is_in_container: true }, "mount a writable volume"),
+            (Access::ReadOnly { is_in_container: false }, "ReadWritePaths="),
+            (Access::DeniedToRoot, "DAC_OVERRIDE"),
+            (Access::DeniedToDynamicUser, "StateDirectory="),
+            (
+                Access::DeniedToUser { uid: 7, on_host: Some("/srv/a b".into()) },
+                "chown 7 '/srv/a b'",
+            ),
+        ] {
+            after(|scene| scene.listening().files.storage = storage(access))
+                .warns(Cause::UnwritableStorage, fix);
+        }
+    }
+
+    #[test]
+    fn unwritable_storage_is_a_failure_under_run() {
+        after(|scene| scene.supervisor().files.storage = storage(Access::Unwritable))
+            .fails(Cause::UnwritableStorage, "give --user");
+        after(|scene| scene.supervisor().files.storage = storage(Access::Unknown))
+            .skips("run this as root");
+    }
+
+    #[test]
+    fn replaced_configuration_is_a_warning() {
+        after(|scene| scene.listening().files.replaced_configuration = Some("/etc/am.yml".into()))
+            .warns(Cause::ReplacedConfiguration, "/etc/am.yml was replaced");
+    }
+}

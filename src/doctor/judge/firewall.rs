@@ -200,3 +200,52 @@ impl Tool {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Findings, Scene, after};
+    use super::*;
+    use crate::cause::Cause;
+    use crate::health::cluster::GossipPort;
+
+    /// Judges a machine whose firewall, of this tool, drops what the tunnel delivers.
+    fn behind(tool: Tool, change: impl FnOnce(&mut Scene)) -> Findings {
+        after(|scene| {
+            scene.status().interface.gossip_port = GossipPort::Dropped;
+            scene.seen.firewalls.inbound.push(Firewall { tool, denies_by_default: true });
+            change(scene);
+        })
+    }
+
+    #[test]
+    fn each_tool_gets_its_own_rule() {
+        for (tool, rule) in [
+            (Tool::Ufw { has_deny_rules: false }, "\nufw allow in on hush0\n"),
+            (Tool::Ufw { has_deny_rules: true }, "\nufw prepend allow in on hush0\n"),
+            (Tool::Firewalld, "--zone=hushwire --change-interface=hush0"),
+            (
+                Tool::Iptables("iptables-legacy".into()),
+                "\niptables-legacy -I INPUT -i hush0 -j ACCEPT",
+            ),
+            (Tool::Nftables, "first in the input chain of nftables:\niifname \"hush0\" accept"),
+        ] {
+            behind(tool, |_| ()).fails(Cause::IngressFirewall, rule);
+        }
+    }
+
+    #[test]
+    fn only_the_gossip_port_is_opened_without_a_filter() {
+        behind(Tool::Nftables, |scene| scene.status().interface.filter = None)
+            .says("th dport 9094 accept");
+    }
+
+    #[test]
+    fn other_direction_is_opened_too_if_it_denies_by_default() {
+        let with = |denies_by_default| {
+            let firewall = Firewall { tool: Tool::Nftables, denies_by_default };
+            behind(Tool::Nftables, |scene| scene.seen.firewalls.outbound.push(firewall))
+        };
+        with(true).says("If you have not yet, also allow hush0 here, first in the output chain");
+        with(false).omits("output chain");
+    }
+}

@@ -252,3 +252,161 @@ fn unreadable_table(host: &Host) -> Option<Check> {
     };
     Some(Check::skipped(format!("firewall not checked: {reason}")))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::time::Duration;
+
+    use super::super::scene::{Scene, after};
+    use super::*;
+    use crate::config::parser;
+    use crate::doctor::facts::containers::MissingDropIn;
+    use crate::doctor::finding::Verdict::{Failed, Skipped};
+
+    fn stopped(change: impl FnOnce(&mut Scene)) -> super::super::scene::Findings {
+        after(|scene| {
+            scene.stop();
+            change(scene);
+        })
+    }
+
+    fn errors() -> Option<Errors> {
+        parser::parse_for_all("[filter", Path::new("hushwire.toml")).err()
+    }
+
+    fn lose_drop_in(scene: &mut Scene) {
+        let drop_in = MissingDropIn {
+            unit: "hushwire".into(),
+            netns: "docker:am".into(),
+            is_installed: false,
+        };
+        scene.seen.containers.missing_drop_in = Some(drop_in);
+        scene.facts.conflicts.push(Warning::other("port 51820 is in use"));
+    }
+
+    #[test]
+    fn stopped_hushwire_gets_the_first_reason_why_it_cannot_start() {
+        stopped(|_| ()).fails(Cause::NotRunning, "`systemctl start hushwire`");
+        stopped(|scene| scene.seen.host.table = Table::Missing)
+            .fails(Cause::Unprotected, "unencrypted");
+        stopped(|scene| scene.seen.host.table = Table::Denied)
+            .fails(Cause::NoNetAdmin, "--cap-add");
+        stopped(|scene| scene.seen.host.table = Table::Refused("no".into()))
+            .fails(Cause::NoNftables, "modprobe");
+        stopped(|scene| scene.seen.host.tun_error = Some("gone".into()))
+            .fails(Cause::NoTunDevice, "modprobe tun");
+        stopped(|scene| scene.facts.daemon = Err(ClientError::NotHushwire("wg0.sock".into())))
+            .fails(Cause::Unresponsive, "wg0.sock");
+    }
+
+    #[test]
+    fn invalid_file_prevents_a_start_only_without_a_last_good_copy() {
+        stopped(|scene| scene.facts.errors = errors()).fails(Cause::NotRunning, "");
+        stopped(|scene| {
+            scene.facts.errors = errors();
+            scene.facts.config = None;
+        })
+        .fails(Cause::InvalidFile, "hushwire.toml");
+    }
+
+    #[test]
+    fn denial_for_an_ordinary_user_is_no_failure() {
+        let deny = |scene: &mut Scene| {
+            scene.seen.host.table = Table::Denied;
+            scene.seen.host.is_unprivileged = true;
+        };
+        stopped(deny).are(&[Failed(Cause::NotRunning), Skipped]);
+        after(deny).skips("run this as root");
+        after(|scene| scene.seen.host.table = Table::Denied).skips("without CAP_NET_ADMIN");
+    }
+
+    #[test]
+    fn command_on_the_host_of_a_container_is_sent_there() {
+        stopped(|scene| {
+            scene.seen.host.run_container = Some(ContainerId { engine: "podman", id: "1e5".into() })
+        })
+        .fails(Cause::NotRunning, "`podman exec 1e5`");
+    }
+
+    #[test]
+    fn missing_drop_in_explains_conflicts_only_while_hushwire_is_stopped() {
+        stopped(lose_drop_in).fails(Cause::NoDropIn, "run `hushwire attach docker:am`");
+        after(|scene| {
+            lose_drop_in(scene);
+            scene.loaded().problem = Some("no capability".into());
+        })
+        .are(&[Failed(Cause::Conflict), Failed(Cause::NoDropIn)]);
+    }
+
+    #[test]
+    fn file_must_be_valid_and_loaded() {
+        after(|scene| scene.facts.errors = errors()).fails(Cause::InvalidFile, "`hushwire check`");
+        after(|scene| scene.loaded().problem = Some("x".into()))
+            .fails(Cause::RolledBack, "earlier");
+        after(|scene| scene.loaded().refusal = Some("a typo".into()))
+            .fails(Cause::ReloadRefused, "a typo");
+        after(|scene| scene.loaded().refusal = Some("the reload is delayed: x".into()))
+            .fails(Cause::ReloadDelayed, "repair that disk");
+        after(|scene| scene.seen.host.drift = Some(String::new()))
+            .fails(Cause::NotReloaded, "has changed");
+        after(|scene| scene.loaded().unsaved = Some("disk full".into()))
+            .fails(Cause::NoFallback, "disk full");
+    }
+
+    #[test]
+    fn changed_key_is_named_instead_of_the_changed_file() {
+        after(|scene| {
+            scene.seen.host.drift = Some(String::new());
+            scene.facts.public_key = Some("new".into());
+        })
+        .fails(Cause::KeyNotReloaded, "`hushwire reload`");
+        after(|scene| {
+            scene.seen.host.preshared_keys = PresharedKeys::Stale(vec!["machine2".into()])
+        })
+        .fails(Cause::PresharedKeyNotReloaded, "for machine2");
+        after(|scene| scene.seen.host.preshared_keys = PresharedKeys::Unknown)
+            .skips("preshared keys");
+    }
+
+    #[test]
+    fn conflict_is_reported_once() {
+        after(|scene| scene.state().warnings.push(Warning::other("overlap")))
+            .fails(Cause::Conflict, "overlap");
+        after(|scene| scene.state().warnings.push(Warning::no_socket_list()))
+            .warns(Cause::NoSocketList, "tcp_diag");
+        after(|scene| scene.state().warnings.push(Warning::not_attached_yet())).passes("");
+        after(|scene| {
+            scene.detach();
+            scene
+                .facts
+                .conflicts
+                .push(Warning::new(Kind::NoContainer, "container am is not running"));
+        })
+        .fails(Cause::NoInterface, "`docker start am`");
+    }
+
+    #[test]
+    fn machine_must_keep_gossip_flowing() {
+        after(|scene| scene.seen.host.table = Table::Missing)
+            .fails(Cause::NoFirewallTable, "missing");
+        after(|scene| scene.config().filter = Some(Vec::new()))
+            .fails(Cause::FilterBlocksGossip, "[filter]");
+        after(|scene| scene.seen.host.missing_forwarding.push("a.b"))
+            .fails(Cause::NoForwarding, "`sysctl a.b=1`");
+        after(|scene| scene.seen.host.clock_step = Some(Duration::from_secs(20)))
+            .fails(Cause::ClockSetBack, "by 20 s");
+        after(|scene| scene.seen.host.disabled_unit = Some("hushwire".into()))
+            .warns(Cause::NotEnabled, "`systemctl enable hushwire`");
+        after(|scene| scene.daemon().cluster_error = Some(ClientError::NotHushwire("x".into())))
+            .skips("reports");
+    }
+
+    #[test]
+    fn passed_checks_carry_advice() {
+        after(|scene| scene.status().version = "0.3.0".into()).passes("a restart applies it");
+        after(|scene| scene.config().network.clear()).passes("network = \"10.99.0.0/24\"");
+        after(|scene| scene.status().interface.missing = vec!["fd99::1/128".parse().unwrap()])
+            .passes("without fd99::1: IPv6 is disabled");
+    }
+}

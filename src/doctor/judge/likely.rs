@@ -95,3 +95,18 @@ fn shared_router(one: &Endpoints, other: &Endpoints) -> Option<String> {
          local address of each to its list of endpoints"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn router_is_suspected_only_if_every_endpoint_has_its_address() {
+        let endpoints =
+            |hosts: &[u8]| hosts.iter().map(|host| [[198, 51, 100, *host].into()].into()).collect();
+        let is_suspected = |one, other| shared_router(&endpoints(one), &endpoints(other)).is_some();
+        assert!(is_suspected(&[1], &[1, 1]));
+        assert!(!is_suspected(&[1], &[1, 2]));
+        assert!(!is_suspected(&[1], &[]));
+    }
+}

@@ -136,3 +136,76 @@ fn machine_at(config: &Config, ip: IpAddr) -> Option<String> {
         None => config.own_addresses().contains(&ip).then(|| THIS_MACHINE.to_owned()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Findings, Scene, address, after, flags, listed};
+    use super::*;
+    use Response::{Closed, Nothing, State, Tls};
+
+    fn lacking(here: Response, there: Response, change: impl FnOnce(&mut Scene)) -> Findings {
+        after(|scene| {
+            let name = "machine2".into();
+            let missing = Missing {
+                name,
+                address: address("10.99.0.2:9094"),
+                here,
+                there,
+                has_no_label: true,
+            };
+            scene.roll_call().missing.push(missing);
+            change(scene);
+        })
+    }
+
+    #[test]
+    fn responses_of_both_ports_show_why_a_member_is_missing() {
+        for (here, there, cause, words) in [
+            (Tls, Tls, Cause::MissingMember, "compare their certificates"),
+            (Tls, State(None), Cause::OneSidedTls, "of this machine gossips over TLS"),
+            (State(None), Tls, Cause::OneSidedTls, "of machine2 gossips over TLS"),
+            (State(None), Closed, Cause::DifferentLabel, "none here"),
+            (Closed, State(None), Cause::DifferentLabel, "the same --cluster.label"),
+            (State(None), State(Some("a".into())), Cause::DuplicateName, "as this machine: \"a\""),
+            (State(None), State(None), Cause::MissingMember, "has not joined"),
+            (State(None), Nothing, Cause::MissingMember, "out of file descriptors"),
+            (Closed, Closed, Cause::MissingMember, "compare --cluster.label"),
+        ] {
+            lacking(here, there, |_| ()).fails(cause, words).omits("every healthy peer");
+        }
+    }
+
+    #[test]
+    fn own_flags_show_why_a_member_is_missing() {
+        lacking(State(None), Closed, |scene| scene.member().label = "a".into())
+            .fails(Cause::DifferentLabel, "\"a\" here, and none there");
+        lacking(State(None), State(None), |scene| scene.member().flags = Some(flags("")))
+            .fails(Cause::NotAPeer, "--cluster.peer=10.99.0.2:9094");
+    }
+
+    #[test]
+    fn surplus_entry_is_stale_or_unknown() {
+        let with = |extra, has_all_peers| {
+            after(|scene| {
+                scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.2:9094", extra]);
+                scene.roll_call().has_all_peers = has_all_peers;
+            })
+        };
+        with("10.99.0.2:9094", true).fails(Cause::StaleMember, "previous instance of machine2");
+        with("10.99.0.9:9094", true).fails(Cause::UnknownMember, "10.99.0.9:9094");
+        with("10.99.0.9:9094", false).passes("");
+    }
+
+    #[test]
+    fn gossip_must_pass_over_udp_too() {
+        after(|scene| scene.roll_call().udp_blocked.push("machine2".into()))
+            .fails(Cause::NoUdpGossip, "allow hush0 on machine2 and here");
+    }
+
+    #[test]
+    fn members_that_were_not_probed_do_not_pass() {
+        after(|scene| scene.roll_call().error = Some("gone".into()))
+            .skips("gone")
+            .omits("every healthy peer");
+    }
+}

@@ -19,8 +19,12 @@ mod other_ports;
 mod paging;
 pub(super) mod peers;
 mod precedence;
+#[cfg(test)]
+mod scene;
 mod strays;
 pub(super) mod supervisor;
+#[cfg(test)]
+mod tests;
 mod timers;
 
 use super::facts::cluster_view::ClusterView;

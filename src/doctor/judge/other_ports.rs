@@ -31,3 +31,33 @@ pub(super) fn check(OtherPort { own, cluster }: &OtherPort) -> Check {
     };
     check.about(Subject::GossipPort(own.port()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{address, after};
+    use super::*;
+
+    #[test]
+    fn only_a_peer_that_listens_must_have_joined() {
+        let with = |cluster| {
+            after(|scene| {
+                scene
+                    .seen
+                    .gossip
+                    .other_ports
+                    .push(OtherPort { own: address("10.99.0.1:9095"), cluster })
+            })
+        };
+        let listed = |counts: [usize; 3]| {
+            let [joined, apart, silent] = counts.map(|count| vec!["machine2".to_owned(); count]);
+            with(OtherCluster::Listed { joined, apart, silent })
+        };
+        listed([1, 0, 0])
+            .passes("gossip port 9095: its cluster has every healthy peer that listens there");
+        listed([0, 1, 0]).fails(Cause::PortNotJoined, "10.99.0.1:9095 lacks machine2");
+        listed([0, 0, 1]).notes("check the firewalls");
+        listed([0, 0, 0]).passes("no healthy peer listens");
+        with(OtherCluster::Labelled).skips("cluster label");
+        with(OtherCluster::Unlisted).skips("does not list them");
+    }
+}

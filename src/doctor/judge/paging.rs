@@ -185,7 +185,54 @@ fn replica_label(alerts: &[Labels]) -> Option<Check> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::scene::{after, flags, listed};
     use super::*;
+
+    #[test]
+    fn group_interval_must_exceed_the_wait_of_the_last_member() {
+        let with = |line| {
+            after(|scene| {
+                scene.api().configuration = "route:\n  group_interval: 15s\n".into();
+                scene.member().flags = line;
+            })
+        };
+        with(Some(flags("")))
+            .warns(Cause::ShortGroupInterval, "the last of 2 members waits 15 s for its turn\n");
+        with(None).warns(Cause::ShortGroupInterval, "which is not visible here");
+        with(Some(flags("--cluster.peer-timeout=5s"))).passes("no short group_interval");
+    }
+
+    #[test]
+    fn start_delay_counts_from_the_start() {
+        let with = |line| after(|scene| scene.member().flags = Some(flags(line)));
+        with("--dispatch.start-delay=90s").warns(Cause::StartDelay, "for another 30 s");
+        with("--dispatch.start-delay=30s").passes("no start delay");
+    }
+
+    #[test]
+    fn failed_peer_is_stale_only_if_no_member_is_absent() {
+        after(|scene| scene.metrics().failed_peers = 1).warns(Cause::FailedPeers, "1 address");
+        after(|scene| {
+            scene.metrics().failed_peers = 1;
+            scene.member().listed = listed(&["10.99.0.1:9094"]);
+        })
+        .warns(Cause::NoOtherMember, "");
+    }
+
+    #[test]
+    fn failed_notifications_are_counted_by_integration() {
+        after(|scene| _ = scene.metrics().failed_requests.insert("slack".into(), 3.0))
+            .warns(Cause::FailingReceiver, "3 to slack");
+    }
+
+    #[test]
+    fn what_the_api_has_not_sent_is_not_passed() {
+        after(|scene| scene.listening().api = Err("requires TLS".into()))
+            .skips("its API requires TLS");
+        after(|scene| scene.api().metrics = Err("slow".into())).skips("not checked: slow");
+        after(|scene| scene.api().alerts = Err("slow".into())).skips("alerts not checked");
+        after(|scene| scene.api().configuration.clear()).skips("shows no route");
+    }
 
     #[test]
     fn shortest_group_interval_is_that_of_any_route() {

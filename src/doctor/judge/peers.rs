@@ -247,3 +247,102 @@ pub(crate) fn socket_drops_note(status: &Status, count: u64) -> Option<String> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::scene::{Scene, after};
+    use super::*;
+    use crate::doctor::finding::Verdict::{Failed, Note, Skipped};
+    use crate::tunnel::Tcp;
+
+    fn lose_packets(scene: &mut Scene) {
+        scene.traffic().lost_datagrams = 5;
+        scene.replies().count = 15;
+    }
+
+    #[test]
+    fn silent_peer_fails_unless_it_is_still_connecting() {
+        after(Scene::cut_tunnel).fails(Cause::Silent, "machine2 does not answer");
+        after(|scene| {
+            scene.change_peer(|peer| (peer.up, peer.down_since) = (false, Some(99.0)));
+            scene.probe().tunnel = Tunnel::Connecting;
+        })
+        .skips("the first handshake");
+    }
+
+    #[test]
+    fn wrong_route_is_named() {
+        after(|scene| scene.probe().tunnel = Tunnel::Misrouted([10, 99, 0, 2].into()))
+            .fails(Cause::Misrouted, "outside the tunnel: 10.99.0.2");
+    }
+
+    #[test]
+    fn tunnel_over_tcp_names_the_ports_to_open() {
+        after(|scene| scene.change_peer(|peer| peer.tcp = Tcp { to: true, from: true }))
+            .passes("open UDP port 51820 there and UDP port 51820 here");
+    }
+
+    #[test]
+    fn different_text_of_the_file_is_no_failure() {
+        after(|scene| scene.report().configuration = 2).passes("differs from ours");
+    }
+
+    #[test]
+    fn packet_loss_needs_both_gaps_and_lost_pings() {
+        after(lose_packets)
+            .fails(Cause::PacketLoss, "5 datagrams from it during this check, and 25 % of pings");
+        after(|scene| scene.traffic().lost_datagrams = 5).passes("");
+        after(|scene| scene.replies().count = 15).notes("or a rate limit for ICMP");
+    }
+
+    #[test]
+    fn large_datagrams_fail_only_if_small_ones_pass() {
+        after(|scene| scene.replies().has_large = false).fails(Cause::LargeDatagrams, "mtu = 1200");
+        after(|scene| (scene.replies().has_large, scene.replies().count) = (false, 9))
+            .are(&[Skipped, Note]);
+        after(|scene| scene.replies().count = 0).skips("pings get no reply");
+        after(|scene| scene.traffic().pings = Err(NoPings::Filtered))
+            .skips("[filter] has no \"icmp\"");
+        after(|scene| scene.traffic().pings = Err(NoPings::Denied)).skips("CAP_NET_RAW");
+    }
+
+    #[test]
+    fn drops_on_this_machine_take_the_blame_from_the_peer() {
+        let drop_here = |scene: &mut Scene| {
+            scene.probe().is_dropped_here = true;
+            scene.seen.tunnels.drops.push(Drops {
+                cause: Cause::ConntrackFull,
+                counter: "drop".into(),
+                rise: 7,
+                time: Duration::from_secs(2),
+                peers: vec!["machine2".into()],
+            });
+        };
+        after(|scene| {
+            scene.cut_tunnel();
+            drop_here(scene);
+        })
+        .fails(Cause::ConntrackFull, "7 in 2.0 s (drop), while the tunnel to machine2 fails");
+        after(|scene| {
+            lose_packets(scene);
+            drop_here(scene);
+        })
+        .are(&[Failed(Cause::ConntrackFull), Failed(Cause::PacketLoss)])
+        .says("first fix the drops on this machine");
+        after(|scene| scene.seen.tunnels.socket_drops = 3).notes("has dropped 3 datagrams");
+    }
+
+    #[test]
+    fn clocks_may_differ_by_the_peer_timeout() {
+        let with = |offset| {
+            after(|scene| {
+                scene.cluster().clock_offsets.values_mut().for_each(|value| *value = offset)
+            })
+        };
+        with(15.0).passes("within 15 s");
+        with(-16.0).warns(Cause::ClocksDiffer, "is 16 s behind this machine's");
+        after(|scene| scene.cluster().clock_offsets.clear()).skips("needs hushwire 0.14");
+    }
+}

@@ -156,3 +156,63 @@ impl Scope {
 fn fails_with(check: &Check, causes: &[Cause]) -> bool {
     check.is_failure() && check.cause().is_some_and(|cause| causes.contains(&cause))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::Scene;
+    use super::*;
+    use crate::doctor::finding::Verdict;
+
+    /// Returns a few failures and warnings with causes of the table. Each has a message of its own.
+    fn random_checks(random: &mut fastrand::Rng) -> Vec<Check> {
+        let causes: Vec<_> =
+            TABLE.iter().flat_map(|row| [row.causes, row.symptoms].concat()).collect();
+        let subjects =
+            [Subject::ThisMachine, Subject::Alertmanager, Subject::Peer("machine2".into())];
+        let count = random.usize(1..8);
+        let check = |number| {
+            let failure = Check::described(*random.choice(&causes).unwrap(), format!("<{number}>"))
+                .about(random.choice(&subjects).unwrap().clone());
+            if random.u8(..8) == 0 { failure.into_warning() } else { failure }
+        };
+        (0..count).map(check).collect()
+    }
+
+    #[test]
+    fn hiding_a_failure_leaves_the_failure_that_explains_it() {
+        let mut scenes = [(); 3].map(|()| Scene::healthy());
+        scenes[1].stop();
+        scenes[2].change_peer(|peer| peer.last_heard = None);
+
+        let mut random = fastrand::Rng::with_seed(134);
+        let mut used_rows = vec![false; TABLE.len()];
+        for _ in 0..20_000 {
+            let facts = &random.choice(&scenes).unwrap().facts;
+            let before = random_checks(&mut random);
+            let after = apply(before.clone(), facts);
+
+            for check in &before {
+                let kept = after.iter().find(|kept| kept.message.starts_with(&check.message));
+                if kept.is_some_and(|kept| kept.verdict == check.verdict) {
+                    continue;
+                }
+                let explains = |row: &Row| {
+                    let is_effect_seen = |cause: &Check| match row.effect {
+                        Effect::Hide => kept.is_none(),
+                        Effect::Absorb => cause.message.contains(&check.message),
+                        Effect::Excuse(_) => {
+                            kept.is_some_and(|kept| matches!(kept.verdict, Verdict::Warning(_)))
+                        }
+                    };
+                    row.is_symptom(check, facts)
+                        && after.iter().any(|cause| row.is_cause(cause) && is_effect_seen(cause))
+                };
+                let row = TABLE.iter().position(explains);
+                used_rows[row
+                    .unwrap_or_else(|| panic!("{check:?} of {before:#?} is lost: {after:#?}"))] =
+                    true;
+            }
+        }
+        assert_eq!(used_rows, vec![true; TABLE.len()]);
+    }
+}

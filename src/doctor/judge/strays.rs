@@ -127,3 +127,70 @@ fn all_accept_strict(facts: &Facts) -> bool {
         reports.all(|report| report.is_some_and(|report| !report.version.starts_with("0.3.")))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Scene, after};
+    use super::*;
+    use crate::deployment::Deployment;
+    use crate::overlay::Users;
+    use StrayState::{Alone, Gone, Live, Tls, Unknown};
+
+    fn set_rule(scene: &mut Scene, rule: StrictRule) {
+        scene.seen.alertmanager.strict.rule = rule;
+    }
+
+    #[test]
+    fn stray_member_is_reported_with_its_effect() {
+        for (at, state, words) in [
+            ("192.0.2.2:9094", Alone, "notifies on its own"),
+            ("192.0.2.2:9094", Tls, "only TLS protects"),
+            ("192.0.2.2:9094", Gone, "wait until Alertmanager drops it"),
+            ("192.0.2.2:9094", Unknown, "strict blocks gossip with it on this machine"),
+            ("192.0.2.2:9095", Live, "strict does not cover its port"),
+            ("127.0.0.1:9094", Live, "through a proxy"),
+        ] {
+            after(|scene| scene.add_stray(at, state)).fails(Cause::StrayMember, words);
+        }
+    }
+
+    #[test]
+    fn installed_rule_decides_whether_a_stray_member_gets_plaintext() {
+        for (rule, words) in [
+            (StrictRule::Off, "members that list it send it silences in plaintext"),
+            (StrictRule::Unreadable, "unless a firewall blocks it"),
+            (StrictRule::On(Users::Only([1].into())), "strict does not name Alertmanager's user"),
+        ] {
+            after(|scene| {
+                set_rule(scene, rule);
+                scene.add_stray("192.0.2.2:9094", Live);
+            })
+            .says(words)
+            .omits("strict = ");
+        }
+    }
+
+    #[test]
+    fn strict_is_proposed_in_the_form_that_fits() {
+        let with = |change: fn(&mut Scene)| {
+            after(|scene| {
+                set_rule(scene, StrictRule::Off);
+                change(scene);
+            })
+        };
+        with(|_| ()).passes("and roll it out:\nstrict = 65534");
+        with(|scene| {
+            scene.seen.alertmanager.strict.owner.as_mut().unwrap().name = Some("am".into())
+        })
+        .passes("strict = \"am\"");
+        with(|scene| scene.facts.deployment = Deployment::Sidecar).passes("strict = true");
+        with(|scene| scene.report().version = "0.3.0".into()).passes("once all machines run 0.4");
+        with(|scene| scene.member().listed = None).omits("strict = ");
+    }
+
+    #[test]
+    fn strict_must_cover_the_member() {
+        after(|scene| set_rule(scene, StrictRule::On(Users::Only([1].into()))))
+            .fails(Cause::UnconfinedUser, "it runs as 65534");
+    }
+}

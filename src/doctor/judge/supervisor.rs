@@ -124,3 +124,105 @@ fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
 fn is_proxied(flags: &Flags) -> bool {
     flags.listen_address().is_some_and(|address| !address.ip().is_unspecified())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::scene::{Findings, Scene, address, after, flags};
+    use super::*;
+    use crate::config::strict::Strict;
+    use crate::doctor::facts::alertmanager::StrayState;
+    use crate::doctor::facts::host::Table;
+    use crate::doctor::finding::Verdict::{Failed, Warning};
+    use crate::health::cluster::GossipPort;
+
+    fn after_first_deploy(line: &str, change: impl FnOnce(&mut Scene)) -> Findings {
+        after(|scene| {
+            scene.config().strict = Strict::Off;
+            scene.move_member_to(Some("[::]:9094"));
+            scene.add_stray("192.0.2.2:9094", StrayState::Live);
+            scene.supervisor().flags = Some(flags(line));
+            scene.supervisor().first_deploy = Some(flags(line));
+            change(scene);
+        })
+    }
+
+    #[test]
+    fn stopped_tunnel_points_to_the_log() {
+        after(|scene| {
+            scene.stop();
+            scene.seen.host.table = Table::Missing;
+            scene.supervisor().is_member_alone = true;
+        })
+        .are(&[Failed(Cause::NotRunning), Failed(Cause::AwaitingTunnel)])
+        .says("has not started\nthe container's log has the reason");
+        after(|scene| {
+            scene.stop();
+            scene.supervisor().is_unprivileged = true;
+        })
+        .fails(Cause::NotRoot, "user: \"0\"");
+    }
+
+    #[test]
+    fn flags_of_the_member_explain_its_absence() {
+        let absent = |change: fn(&mut Supervisor)| {
+            after(|scene| {
+                scene.move_member_to(None);
+                change(scene.supervisor());
+            })
+        };
+        absent(|run| run.is_member_alone = true).fails(Cause::AwaitingTunnel, "it joins by itself");
+        absent(|run| {
+            run.port_holder = Some(PortHolder { program: None, address: address("[::]:9094") })
+        })
+        .fails(Cause::PortInUse, "because another program listens on [::]:9094");
+        absent(|run| run.flags = Some(flags("--cluster.listen-address=10.99.0.1:9095")))
+            .fails(Cause::OutdatedAddress, "[gossip] port is now 9094");
+    }
+
+    #[test]
+    fn first_deploy_has_one_failure_with_the_next_step() {
+        for (line, cause, words) in [
+            ("", Cause::FirstDeploy, "Then delete --migrate=listen"),
+            ("--cluster.tls-config=a", Cause::FirstDeploy, "a quick restart"),
+            ("--cluster.listen-address=:9095", Cause::FirstDeploy, "set `[gossip] port` to 9095"),
+            (
+                "--cluster.listen-address=127.0.0.1:9095",
+                Cause::ProxiedFirstDeploy,
+                "a quick restart",
+            ),
+        ] {
+            after_first_deploy(line, |_| ()).fails(cause, words);
+        }
+        after_first_deploy("", |scene| scene.config().strict = Strict::Namespace)
+            .fails(Cause::FirstDeploy, "delete strict");
+    }
+
+    #[test]
+    fn first_deploy_excuses_only_a_peer_that_has_never_answered() {
+        after_first_deploy("", Scene::cut_tunnel)
+            .are(&[Failed(Cause::Silent), Failed(Cause::FirstDeploy)]);
+        after_first_deploy("", |scene| {
+            scene.cut_tunnel();
+            scene.change_peer(|peer| peer.last_heard = None);
+        })
+        .are(&[Warning(Cause::Silent), Failed(Cause::FirstDeploy)])
+        .says("this is normal before the other machine's first deploy. Otherwise, check")
+        .says("both machines must publish the tunnel's port");
+    }
+
+    #[test]
+    fn closed_port_of_a_peer_is_normal_behind_a_proxy() {
+        after_first_deploy("--cluster.listen-address=127.0.0.1:9095", |scene| {
+            scene.traffic().port = GossipPort::Closed
+        })
+        .are(&[Warning(Cause::NoAlertmanager), Failed(Cause::ProxiedFirstDeploy)]);
+    }
+
+    #[test]
+    fn container_must_protect_the_key_and_pass_signals() {
+        after(|scene| scene.supervisor().readable_keys.push("/etc/a.key".into()))
+            .warns(Cause::ReadableKey, "/etc/a.key");
+        after(|scene| scene.supervisor().cannot_signal = true)
+            .warns(Cause::ContainerSetup, "add KILL");
+    }
+}

@@ -117,7 +117,47 @@ fn flags_for(round_trip: Duration, interval: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::super::scene::{Findings, after, flags};
     use super::*;
+
+    fn with_timers(line: &str, are_from_launcher: bool, state_size: u64) -> Findings {
+        let timers = Timers { flags: flags(line), are_from_launcher, state_size };
+        after(|scene| scene.listening().timers = Some(timers))
+    }
+
+    #[test]
+    fn flag_that_repeats_a_default_gets_a_warning() {
+        let exchange = "--cluster.pushpull-interval=1m";
+        with_timers("--cluster.probe-interval=1s", true, 500)
+            .warns(Cause::DefaultTimer, "interval=1s repeats");
+        with_timers(exchange, true, 500).warns(Cause::DefaultTimer, "interval=1m repeats");
+        with_timers(exchange, true, 500_000).passes("");
+        with_timers(exchange, true, 0).passes("");
+    }
+
+    #[test]
+    fn other_timers_pass_with_their_cost() {
+        with_timers("", false, 500).passes("default cluster timers");
+        with_timers("--cluster.probe-interval=2s", false, 500)
+            .passes("")
+            .omits("default cluster timers");
+        with_timers("--cluster.pushpull-interval=5s", true, 1_000_000)
+            .passes("--cluster.pushpull-interval=20s");
+    }
+
+    #[test]
+    fn distant_member_fails_only_if_the_flags_are_known() {
+        let with = |line| {
+            after(|scene| {
+                let round_trip = Duration::from_millis(510);
+                scene.seen.gossip.slow_peer =
+                    Some(SlowPeer { name: "machine2".into(), round_trip });
+                scene.member().flags = line;
+            })
+        };
+        with(Some(flags(""))).fails(Cause::ProbeTimeout, "510 ms, and its probes wait 500 ms");
+        with(None).skips("or the timers of `hushwire exec`");
+    }
 
     #[test]
     fn probe_interval_is_longer_than_the_timeout() {
