@@ -27,7 +27,7 @@ pub(crate) use judge::host::sysctl_fix;
 pub(crate) use judge::launcher::GENERAL_FIX as GENERAL_LAUNCHER_FIX;
 pub(crate) use judge::supervisor::NOT_STARTED;
 pub(crate) use observe::conflicts::find_conflicts;
-pub(crate) use observe::gather::Sources;
+pub(crate) use observe::gather::{Sources, hung_path};
 pub use observe::host::missing_forwarding;
 
 // Paths of version 0.3.
@@ -46,10 +46,13 @@ use crate::deployment::Deployment;
 use crate::health::cluster::Cluster;
 use crate::health::correlate::Diagnosis;
 use crate::health::status::Status;
+use crate::sys::command::TimeLimit;
 
 /// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its
 /// start before that.
 const JOIN_TIME: Duration = Duration::from_secs(2);
+/// The time for each program that a probe runs. It is long enough for a busy machine.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[doc(hidden)]
 pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
@@ -62,6 +65,7 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 /// # Errors
 /// This user may not query the running hushwire.
 pub(crate) fn run(sources: &Sources<'_>) -> Result<Vec<Entry>, ClientError> {
+    let _limit = TimeLimit::start(PROGRAM_TIMEOUT);
     let pass = || sources.gather().map(|(facts, keys)| check(&facts, keys.as_ref()));
     let first = pass()?;
     if !may_be_joining(&failures(&first)) {

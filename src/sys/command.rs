@@ -1,16 +1,85 @@
 //! Runs other programs, such as `systemctl` and `docker`.
 
-use std::process::Command;
+use std::process::{Command, Output, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use std::{fmt, io};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::parallel;
+
+static LIMIT: Mutex<Limit> = Mutex::new(Limit { time: None, hung: Vec::new() });
+
+struct Limit {
+    time: Option<Duration>,
+    /// The programs that have exceeded it. They are not run again, so each costs that time once.
+    hung: Vec<String>,
+}
+
+/// While this exists, every program that this process runs has a deadline.
+///
+/// It is for a command that only queries. Those queries are spread over many modules, which other
+/// commands use too, and there a slow answer is better than none.
+pub(crate) struct TimeLimit(());
+
+impl TimeLimit {
+    pub(crate) fn start(time: Duration) -> Self {
+        limit().time = Some(time);
+        Self(())
+    }
+}
+
+impl Drop for TimeLimit {
+    fn drop(&mut self) {
+        *limit() = Limit { time: None, hung: Vec::new() };
+    }
+}
+
+/// Returns the programs that have exceeded the present [`TimeLimit`].
+pub(crate) fn hung_programs() -> Vec<String> {
+    limit().hung.clone()
+}
 
 /// Runs a program, and returns its output. The error includes the command and its error message.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
     let failed = |why: &dyn fmt::Display| {
         io::Error::other(format!("`{program} {}` failed: {why}", arguments.join(" ")))
     };
-    let output = Command::new(program).args(arguments).output().map_err(|error| failed(&error))?;
+    let output = output(program, arguments).map_err(|error| failed(&error))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         false => Err(failed(&String::from_utf8_lossy(&output.stderr).trim())),
     }
+}
+
+/// Runs a program, and returns its exit status and both streams.
+pub(crate) fn output(program: &str, arguments: &[&str]) -> io::Result<Output> {
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null());
+    let Some(time) = limit().time else { return command.output() };
+
+    let name = match (program, arguments) {
+        ("timeout", [_, wrapped, ..]) => wrapped,
+        _ => program,
+    };
+    if limit().hung.iter().any(|hung| hung == name) {
+        return Err(io::ErrorKind::TimedOut.into());
+    }
+
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let pid = Pid::from_child(&child);
+    parallel::within(time, || child.wait_with_output()).unwrap_or_else(|| {
+        // It may have exited just now.
+        let _ = kill_process(pid, Signal::TERM);
+        let hung = &mut limit().hung;
+        if hung.iter().all(|hung| hung != name) {
+            hung.push(name.to_owned());
+        }
+        Err(io::ErrorKind::TimedOut.into())
+    })
+}
+
+fn limit() -> MutexGuard<'static, Limit> {
+    LIMIT.lock().unwrap_or_else(PoisonError::into_inner)
 }

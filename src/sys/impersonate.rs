@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
@@ -17,6 +17,10 @@ use rustix::process::{Gid, Uid, chroot, fchdir};
 use rustix::thread::{self, CapabilitySet, LinkNameSpaceType};
 
 use super::sandbox::keep_across_exec;
+
+/// The seconds after which the child of [`Ids::access`] is killed. A dead file server would block
+/// it without end.
+const ACCESS_TIMEOUT: u32 = 6;
 
 /// A user, its group and its supplementary groups. Only root can assume them.
 #[derive(Clone)]
@@ -47,8 +51,8 @@ impl Ids {
     }
 
     /// Returns the result of accessat(2) for a process with these ids and capabilities; `None` if
-    /// this process cannot assume them. Absolute paths and links resolve from `root`, which
-    /// takes `CAP_SYS_CHROOT`.
+    /// this process cannot assume them, or the file system does not respond. Absolute paths and
+    /// links resolve from `root`, which takes `CAP_SYS_CHROOT`.
     pub(crate) fn access(
         &self,
         capabilities: CapabilitySet,
@@ -61,6 +65,8 @@ impl Ids {
         let (ids, directory) = (self.clone(), directory.as_raw_fd());
         let root = root.map(|root| root.try_clone_to_owned()).transpose().ok()?;
         let ask = move || {
+            // SAFETY: `alarm` has no precondition.
+            unsafe { libc::alarm(ACCESS_TIMEOUT) };
             if let Some(root) = &root {
                 fchdir(root)?;
                 chroot(c".")?;
@@ -76,6 +82,8 @@ impl Ids {
         };
         // The child exits before the exec, so the program does not matter.
         let mut child = Command::new("/");
+        // A blocked child must not keep a pipe of our caller open.
+        child.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // SAFETY: after the fork, the closure makes system calls and allocates nothing.
         unsafe { child.pre_exec(ask) };
         Some(match child.status().ok()?.code()? {

@@ -1,7 +1,9 @@
 //! Runs blocking work concurrently. A new thread has the network namespace of the thread that
 //! starts it.
 
+use std::sync::mpsc;
 use std::thread::{self, ScopedJoinHandle};
+use std::time::Duration;
 
 /// Applies `work` to each item on a thread of its own, and returns the results in order.
 pub(crate) fn map<I: Send, T: Send>(
@@ -13,6 +15,17 @@ pub(crate) fn map<I: Send, T: Send>(
         let threads: Vec<_> = items.into_iter().map(|it| scope.spawn(move || work(it))).collect();
         threads.into_iter().map(join).collect()
     })
+}
+
+/// Runs `work` on a thread of its own. Returns `None` if that takes longer than `timeout`, as any
+/// access to a dead file server does. The thread is then left behind, and ends with the process.
+pub(crate) fn within<T: Send + 'static>(
+    timeout: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (sender, result) = mpsc::channel();
+    thread::Builder::new().spawn(move || _ = sender.send(work())).ok()?;
+    result.recv_timeout(timeout).ok()
 }
 
 /// Returns the result of a thread, or propagates its panic.

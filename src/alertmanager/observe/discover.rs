@@ -20,6 +20,10 @@ use crate::alertmanager::flags::{Flags, is_listen_flag};
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
+use crate::sys::parallel;
+
+/// The time for reading a process's `@file` arguments.
+const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it
 /// was started.
@@ -192,9 +196,18 @@ impl Process {
         self.words("cmdline")
     }
 
-    /// Returns the process's arguments.
+    /// Returns the process's arguments. An `@file` on a dead file server is left out.
     pub(crate) fn flags(&self) -> Flags {
-        Flags::parse_in(self.words("cmdline").get(1..).unwrap_or_default(), &self.path("cwd"))
+        let arguments: Vec<_> = self.words("cmdline").into_iter().skip(1).collect();
+        let is_file = |word: &OsString| word.as_bytes().starts_with(b"@");
+        if !arguments.iter().any(is_file) {
+            return Flags::parse(&arguments);
+        }
+
+        let inline: Vec<_> = arguments.iter().filter(|word| !is_file(word)).cloned().collect();
+        let directory = self.path("cwd");
+        parallel::within(FILE_TIMEOUT, move || Flags::parse_in(&arguments, &directory))
+            .unwrap_or_else(|| Flags::parse(&inline))
     }
 
     /// Returns how the launcher has started it; `None` without the launcher.

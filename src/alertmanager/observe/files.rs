@@ -15,6 +15,7 @@ const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
 const DEBIAN_CONFIGURATION: &str = "/etc/prometheus/alertmanager.yml";
 
 /// The file system as one Alertmanager sees it.
+#[derive(Clone)]
 pub(crate) struct MemberFiles {
     pub(crate) member: Process,
     /// The process of `hushwire run`, if that has started the member.

@@ -65,11 +65,17 @@ pub(super) fn run(
         );
     }
 
+    let path = arguments.running.file.path();
+    if let Some(hung) = doctor::hung_path(path, environment.state_directory.as_deref()) {
+        let hung = hung.display();
+        return Err(Failure::failed(format_args!("the file system of {hung} does not respond")));
+    }
+
     // Do not fail on an unreadable file here: one of the checks reports it.
     let interface = interface_name(&arguments.running);
     let sources = Sources {
         interface: interface.as_deref().unwrap_or(config::DEFAULT_NAME),
-        path: arguments.running.file.path(),
+        path,
         state_directory: environment.state_directory.as_deref(),
         deployment,
         start_command,

@@ -157,6 +157,9 @@ pub(crate) struct Files {
     pub(crate) storage: Option<Storage>,
     /// The path of its configuration, if that is a mounted file which the host has replaced.
     pub(crate) replaced_configuration: Option<PathBuf>,
+    /// True if the file system of its storage has not responded.
+    pub(crate) is_storage_hung: bool,
+    pub(crate) is_configuration_hung: bool,
 }
 
 pub(crate) struct Storage {

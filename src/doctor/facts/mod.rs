@@ -67,6 +67,8 @@ pub(crate) struct Observations {
     pub(crate) containers: containers::Containers,
     /// The `hushwire run` that uses the configuration file.
     pub(crate) supervisor: Option<supervisor::Supervisor>,
+    /// The programs that have not answered in time, such as `systemctl`.
+    pub(crate) hung_programs: Vec<String>,
 }
 
 impl Facts {

@@ -17,7 +17,14 @@ pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     let replaced = files.replaced_configuration.as_ref();
     let replaced =
         replaced.map(|path| Check::warning(Cause::ReplacedConfiguration, &shell::quote(path)));
-    storage.into_iter().chain(replaced).collect()
+
+    let hung = |what| {
+        Check::skipped(format!("its {what} is not checked: that file system does not respond"))
+    };
+    let mut checks: Vec<_> = storage.into_iter().chain(replaced).collect();
+    checks.extend(files.is_storage_hung.then(|| hung("storage")));
+    checks.extend(files.is_configuration_hung.then(|| hung("configuration file")));
+    checks
 }
 
 fn storage(Storage { path, access }: &Storage) -> Check {
@@ -87,5 +94,15 @@ mod tests {
     fn replaced_configuration_is_a_warning() {
         after(|scene| scene.listening().files.replaced_configuration = Some("/etc/am.yml".into()))
             .warns(Cause::ReplacedConfiguration, "/etc/am.yml was replaced");
+    }
+
+    #[test]
+    fn files_on_a_dead_server_do_not_pass() {
+        after(|scene| {
+            scene.listening().files = Files { is_storage_hung: true, ..Files::default() }
+        })
+        .skips("its storage is not checked");
+        after(|scene| scene.listening().files.is_configuration_hung = true)
+            .skips("does not respond");
     }
 }

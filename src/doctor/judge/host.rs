@@ -57,6 +57,7 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError, seen: &Observations) -
     let mut checks = vec![failure];
     checks.extend(unreadable_table(host));
     checks.extend(facts.conflicts.iter().map(conflict));
+    checks.extend(hung_programs(seen));
     checks
 }
 
@@ -117,6 +118,7 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
     if let Some(error) = &daemon.cluster_error {
         checks.push(Check::skipped(format!("the other machines' reports not checked: {error}")));
     }
+    checks.extend(hung_programs(seen));
     checks
 }
 
@@ -124,6 +126,13 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
 /// copy of.
 pub(crate) fn sysctl_fix(setting: &str, deployment: &Deployment) -> String {
     Advice::SetSysctl(setting).or(deployment, format!("run `sysctl {setting}`"))
+}
+
+fn hung_programs(seen: &Observations) -> impl Iterator<Item = Check> {
+    let skipped = |name| {
+        Check::skipped(format!("`{name}` does not answer, so the checks that need it are skipped"))
+    };
+    seen.hung_programs.iter().map(skipped)
 }
 
 fn version(status: &Status) -> Check {
@@ -408,5 +417,10 @@ mod tests {
         after(|scene| scene.config().network.clear()).passes("network = \"10.99.0.0/24\"");
         after(|scene| scene.status().interface.missing = vec!["fd99::1/128".parse().unwrap()])
             .passes("without fd99::1: IPv6 is disabled");
+    }
+
+    #[test]
+    fn program_that_hangs_is_named() {
+        after(|scene| scene.seen.hung_programs.push("nft".into())).skips("`nft` does not answer");
     }
 }

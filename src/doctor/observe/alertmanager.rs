@@ -9,7 +9,7 @@ use std::{fs, io, thread};
 use ipnet::IpNet;
 
 use super::host::is_driver;
-use super::{sockets, starter, strays};
+use super::{files, sockets, starter, strays};
 use crate::alertmanager::container::LAUNCHER;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::install::port_holder::{self, PortHolder};
@@ -32,6 +32,7 @@ use crate::doctor::facts::alertmanager::{
 };
 use crate::doctor::judge::launcher;
 use crate::health::status::{InterfaceStatus, Status};
+use crate::sys::parallel;
 
 /// The time that an Alertmanager which has just started gets to open its API.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
@@ -278,7 +279,9 @@ impl<'a> Inspector<'a> {
             timers,
             age: observed.process.and_then(|process| process.age()),
             api,
-            has_other_launcher: observed.process.is_some_and(has_other_launcher),
+            has_other_launcher: observed.process.is_some_and(|process| {
+                parallel::within(files::TIMEOUT, move || has_other_launcher(process)) == Some(true)
+            }),
             files: Files::default(),
         }
     }

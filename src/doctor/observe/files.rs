@@ -5,7 +5,8 @@
 //! capabilities.
 
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::Access as Permission;
 use rustix::io::Errno;
@@ -13,33 +14,59 @@ use rustix::thread::CapabilitySet;
 
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::files::MemberFiles;
+use crate::alertmanager::observe::run_process::RunProcess;
 use crate::container::engine::Mount;
 use crate::doctor::facts::alertmanager::{Access, Files, Storage};
-use crate::sys::{accounts, file};
+use crate::sys::{accounts, file, parallel};
 
 const CREATE_FILES: Permission = Permission::WRITE_OK.union(Permission::EXEC_OK);
+
+/// The time for a probe that touches a file system. It is long enough for a busy machine.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Inspects the files of a service or a container from its host. `mounts` are those of its
 /// container, as far as Docker has listed them.
 pub(super) fn of_attached(member: Process, mounts: &[Mount]) -> Files {
-    let files = MemberFiles::of(member);
-    let storage =
-        |path: PathBuf| Some(Storage { access: attached_access(&files, &path, mounts)?, path });
-    Files {
-        storage: files.storage().and_then(storage),
-        replaced_configuration: files
-            .configuration()
-            .filter(|path| is_replaced(&files, path, mounts)),
-    }
+    inspect(&MemberFiles::of(member), mounts, attached_access)
 }
 
 /// Inspects the files of the member of `hushwire run`.
-pub(super) fn of_supervised(files: &MemberFiles) -> Files {
-    let storage = |path: PathBuf| Some(Storage { access: supervised_access(files, &path)?, path });
+pub(super) fn of_supervised(run: RunProcess) -> Files {
+    // This reads Alertmanager's binary.
+    let files = parallel::within(TIMEOUT, move || run.member_files()).flatten();
+    let inspect = |files| inspect(&files, &[], |files, path, _| supervised_access(files, path));
+    files.map(inspect).unwrap_or_default()
+}
+
+fn inspect(
+    files: &MemberFiles,
+    mounts: &[Mount],
+    access: fn(&MemberFiles, &Path, &[Mount]) -> Option<Access>,
+) -> Files {
+    let storage = within(files, mounts, move |files, mounts| {
+        let path = files.storage()?;
+        Some(Storage { access: access(files, &path, mounts)?, path })
+    });
+    let replaced = within(files, mounts, |files, mounts| {
+        files.configuration().filter(|path| is_replaced(files, path, mounts))
+    });
     Files {
-        storage: files.storage().and_then(storage),
-        replaced_configuration: files.configuration().filter(|path| is_replaced(files, path, &[])),
+        is_storage_hung: storage.is_none(),
+        is_configuration_hung: replaced.is_none(),
+        storage: storage.flatten(),
+        replaced_configuration: replaced.flatten(),
     }
+}
+
+/// Runs a probe. Returns `None` if it hangs, as on a dead file server.
+fn within<T: Send + 'static>(
+    files: &MemberFiles,
+    mounts: &[Mount],
+    probe: impl FnOnce(&MemberFiles, &[Mount]) -> T + Send + 'static,
+) -> Option<T> {
+    let files = files.clone();
+    let mounts = mounts.to_vec();
+    parallel::within(TIMEOUT, move || probe(&files, &mounts))
 }
 
 /// Returns `None` if the storage does not exist yet.

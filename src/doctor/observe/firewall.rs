@@ -1,6 +1,5 @@
 //! Finds the tools that hold a host's firewall rules, and lists those rules.
 
-use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -13,6 +12,7 @@ use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
 use crate::doctor::facts::gossip::Gossip;
 use crate::doctor::facts::ruleset::{Direction, Ruleset};
 use crate::health::status::Status;
+use crate::sys::command;
 
 /// Interval and number of polls. They outlast the 7 s between two rounds of ingress probes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -102,10 +102,8 @@ fn front_end(direction: Direction) -> Option<Tool> {
     }
 
     // firewalld's zones do not filter outbound packets.
-    let mut firewalld = Command::new("firewall-cmd");
-    firewalld.arg("--state").stdout(Stdio::null()).stderr(Stdio::null());
     let is_active =
-        direction == Direction::In && firewalld.status().is_ok_and(|status| status.success());
+        direction == Direction::In && command::run("firewall-cmd", &["--state"]).is_ok();
     is_active.then_some(Tool::Firewalld)
 }
 
@@ -160,8 +158,8 @@ fn keeps_refusing(status: &Status) -> bool {
 
 /// Returns a tool's output, which is empty without the tool or the privileges.
 pub(super) fn output(tool: &str, arguments: &[&str]) -> String {
-    let output = Command::new(tool).args(arguments).stdin(Stdio::null()).output();
-    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+    let output = command::output(tool, arguments);
+    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
 #[cfg(test)]

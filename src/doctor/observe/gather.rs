@@ -1,8 +1,9 @@
 //! Gathers the facts for the checks, from the running hushwire and from its files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::conflicts::find_conflicts;
+use super::files;
 use super::settle::fetch_settled;
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Errors, parser};
@@ -12,6 +13,7 @@ use crate::doctor::facts::{Daemon, Facts};
 use crate::health::warning::Warning;
 use crate::process::unit::sandbox;
 use crate::process::{LastKnownGood, drift};
+use crate::sys::parallel;
 
 type Loaded = Result<(Config, Keys), Errors>;
 
@@ -88,6 +90,18 @@ impl Sources<'_> {
     fn parse_copy(&self, text: Option<String>, path: &Path) -> Option<(Config, Keys)> {
         (self.parse)(&text?, path).ok()
     }
+}
+
+/// Returns hushwire's file or state directory if its file system does not respond. Nearly every
+/// probe needs one of them.
+pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option<PathBuf> {
+    let last_good = LastKnownGood::of(config, state_directory);
+    let is_hung = |path: &PathBuf| {
+        let path = path.clone();
+        // Unlike a file's attributes, this is never cached, and it does not drain a pipe.
+        parallel::within(files::TIMEOUT, move || rustix::fs::statfs(&path).is_ok()).is_none()
+    };
+    [config, last_good.path()].map(Path::to_owned).into_iter().find(is_hung)
 }
 
 /// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings

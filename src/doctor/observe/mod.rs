@@ -32,6 +32,7 @@ use super::facts::{Daemon, Facts, Observations};
 use crate::config::model::Keys;
 use crate::container::overlay_netns::OverlayNetns;
 use crate::health::state::DaemonState;
+use crate::sys::command;
 use crate::sys::parallel::join;
 use kernel::DropCounters;
 
@@ -48,6 +49,7 @@ pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
         }
     };
     seen.supervisor = supervisor::inspect(facts, &seen.alertmanager);
+    seen.hung_programs = command::hung_programs();
     seen
 }
 
@@ -67,7 +69,15 @@ fn running(facts: &Facts, daemon: &Daemon, keys: Option<&Keys>) -> Observations 
     let healthy: Vec<_> = tunnels.peers.iter().filter(|probe| view.is_healthy(probe)).collect();
     let gossip = gossip::probe(facts, &netns, &alertmanager, &healthy);
     let firewalls = firewall::inspect(facts, status, &netns, &view, &gossip);
-    Observations { host, tunnels, firewalls, alertmanager, gossip, containers, supervisor: None }
+    Observations {
+        host,
+        tunnels,
+        firewalls,
+        alertmanager,
+        gossip,
+        containers,
+        ..Default::default()
+    }
 }
 
 /// Inspects Alertmanager, and then its container and its files.

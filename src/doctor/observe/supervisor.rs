@@ -36,7 +36,7 @@ pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supe
         is_member_alone,
         port_holder: in_use.filter(|_| is_member_alone && !is_holder_known).and_then(port_holder),
         first_deploy: run.is_first_deploy().then(|| run.given_flags()),
-        files: run.member_files().map(|member| files::of_supervised(&member)).unwrap_or_default(),
+        files: files::of_supervised(run),
         readable_keys: member.map(|member| readable_keys(member, &facts.path)).unwrap_or_default(),
     })
 }

@@ -20,7 +20,7 @@ use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
 use crate::alertmanager::systemd::{is_booted, systemctl};
 use crate::config::ServiceUser;
-use crate::sys::file;
+use crate::sys::{command, file};
 
 /// Returns the directory into which a unit copies its keys.
 fn key_copies(unit: &str) -> PathBuf {
@@ -71,7 +71,7 @@ impl Unit {
     /// Returns the unit with a name, which may end in `.service`.
     fn load(name: &str) -> Option<Self> {
         let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
-        let text = Command::new("systemctl").args(["cat", &name]).output().ok()?.stdout;
+        let text = command::output("systemctl", &["cat", &name]).ok()?.stdout;
         let instance = name.split('@').next_back()?;
         let settings = Settings::parse(&String::from_utf8_lossy(&text).replace("%i", instance));
         Some(Self { name, settings })
