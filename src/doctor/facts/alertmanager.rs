@@ -125,7 +125,6 @@ pub(crate) struct Listening {
 }
 
 pub(crate) struct Timers {
-    pub(crate) flags: Flags,
     /// True if the launcher has added the timers that the operator did not set.
     pub(crate) are_from_launcher: bool,
     /// The size of its state in bytes; 0 if that cannot be measured.

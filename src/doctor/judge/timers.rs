@@ -19,7 +19,8 @@ const TRAFFIC_THRESHOLD: f64 = 100e3;
 
 /// Returns what the timers cost. They are the operator's choice, so none of this is a failure.
 pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) -> Vec<Check> {
-    let Timers { flags, are_from_launcher, state_size } = timers;
+    let Some(flags) = &member.flags else { return Vec::new() };
+    let Timers { are_from_launcher, state_size } = timers;
     let mut checks = if *are_from_launcher {
         repeated_defaults(flags, *state_size)
     } else {
@@ -121,8 +122,10 @@ mod tests {
     use super::*;
 
     fn with_timers(line: &str, are_from_launcher: bool, state_size: u64) -> Findings {
-        let timers = Timers { flags: flags(line), are_from_launcher, state_size };
-        after(|scene| scene.listening().timers = Some(timers))
+        after(|scene| {
+            scene.member().flags = Some(flags(line));
+            scene.listening().timers = Some(Timers { are_from_launcher, state_size });
+        })
     }
 
     #[test]

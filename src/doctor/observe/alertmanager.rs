@@ -158,6 +158,10 @@ impl<'a> Inspector<'a> {
                 thread::sleep(START_TIMEOUT);
                 observed = Observed::at(overlay, own.port());
             }
+            // A sidecar cannot see Alertmanager's process.
+            if let (None, Ok(api)) = (&observed.flags, &observed.api) {
+                observed.flags = api.flags();
+            }
 
             // A program that gossips on the overlay address itself is the member, whatever its name.
             let on_own = observed.listeners.iter().filter(|socket| socket.address == *own).count();
@@ -295,8 +299,7 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
     if observed.process.is_some_and(|process| !process.is_alertmanager()) {
         return None;
     }
-    // A sidecar cannot see Alertmanager's process.
-    let flags = observed.flags.clone().or_else(|| observed.api.as_ref().ok()?.flags())?;
+    let flags = observed.flags.as_ref()?;
     let state_size = if flags.has_tls() {
         0
     } else {
@@ -304,10 +307,10 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
     };
 
     // The launcher sets all missing timers or none. `--no-timers` also turns the leave message off.
-    let are_from_launcher = timers::missing(&flags).is_empty()
+    let are_from_launcher = timers::missing(flags).is_empty()
         && !leave_opt_out::is_turned_off(own)
         && observed.process.is_none_or(|process| process.launch_mode().is_some());
-    Some(Timers { flags, are_from_launcher, state_size })
+    Some(Timers { are_from_launcher, state_size })
 }
 
 fn read_api(observed: &Observed) -> Result<Api, String> {

@@ -459,11 +459,11 @@ fn probe_that_is_too_short_for_the_distance_is_named() {
     }
     all_healthy(&tunnels);
 
-    // As in a container of its own, from which the flags of Alertmanager cannot be seen.
+    // As in a container of its own, which gets the flags of Alertmanager only from its API.
     let config = tunnels[0].config_path().display().to_string();
     let container = ["--pid", "--fork", "--mount-proc", HUSHWIRE, "doctor", "--config", &config];
     let output = lab.machine(1).attempt("unshare", &container);
-    assert_eq!(failures(&output), ["Alertmanager: not checked"], "{output:?}");
+    assert_eq!(failures(&output), [""; 0], "{output:?}");
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn flag_that_repeats_a_default_is_named_until_it_is_removed() {
     }
     gossip_flows(&pair);
     let said = said_in_pod(&tunnels[0]);
-    assert!(!said.contains("\n  ! "), "{said}");
+    assert!(!said.contains("\n  ! ") && !said.contains("not visible"), "{said}");
 }
 
 #[test]
