@@ -545,8 +545,10 @@ causes! {
         fix: "make group_interval longer than that wait, or a resolved alert can be notified as firing again",
     }
     FailingReceiver = "failing_receiver", Identified, "Failing receiver" {
-        message: "notification requests have failed {detail}",
-        fix: "Alertmanager's log names the receiver. While it fails, all members retry, and each may succeed",
+        message: "pages through {peer} are not being delivered, unless that receiver has recovered: notification \
+            requests have failed {detail}",
+        fix: "Alertmanager's log names the receiver and the error: fix that, and send a test alert. Meanwhile all \
+            members retry, so each may page once it works again",
     }
     ReplicaLabel = "replica_label", Identified, "Replica label" {
         message: "two alerts {detail}",

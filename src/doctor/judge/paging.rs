@@ -9,10 +9,10 @@ use std::time::Duration;
 use super::check::Check;
 use crate::alertmanager::flags::{START_DELAY, parse_duration};
 use crate::alertmanager::observe::api::Labels;
-use crate::cause::Cause;
+use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
-use crate::text::wrap::duration;
+use crate::text::{self, wrap::duration};
 
 const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
 /// Alertmanager's defaults.
@@ -156,12 +156,16 @@ fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
         return None;
     }
 
-    let counts = metrics.failed_requests.iter();
-    let counts: Vec<_> =
-        counts.map(|(name, count)| format!("{count} to {}", name.escape_debug())).collect();
+    let requests = &metrics.failed_requests;
+    let integrations = text::list(requests.keys().map(|name| name.escape_debug()));
+    let counts: Vec<_> = requests
+        .iter()
+        .map(|(name, count)| format!("{count} to {}", name.escape_debug()))
+        .collect();
     let ago = age.map(|age| format!(" {} ago", duration(age.as_secs_f64()))).unwrap_or_default();
     let detail = format!("since its start{ago}: {}", counts.join(", "));
-    Some(Check::warning(Cause::FailingReceiver, &detail))
+    let context = Context { peer: &integrations, detail: &detail, ..Context::default() };
+    Some(Check::failed(Cause::FailingReceiver, context).into_warning())
 }
 
 /// Warns of two alerts that are equal but for labels such as `replica` and `prometheus_replica`.
@@ -222,7 +226,11 @@ mod tests {
     #[test]
     fn failed_notifications_are_counted_by_integration() {
         after(|scene| _ = scene.metrics().failed_requests.insert("slack".into(), 3.0))
-            .warns(Cause::FailingReceiver, "3 to slack");
+            .warns(
+                Cause::FailingReceiver,
+                "Alertmanager: pages through slack are not being delivered",
+            )
+            .says("3 to slack");
     }
 
     #[test]
