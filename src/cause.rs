@@ -592,14 +592,17 @@ causes! {
     }
 
     // Warnings about Alertmanager's own setup.
-    DefaultTimer = "default_timer", Identified, "Timers" {
-        message: "{detail} repeats Alertmanager's default, and so overrides hushwire's timer",
-        fix: "remove that flag on all members, and restart them one at a time. Otherwise an outage or an \
-            alert storm causes duplicate pages",
+    DefaultTimer = "default_timer", Identified, "Timers", RemoveTimerFlag {
+        message: "{detail} repeats Alertmanager's default, and so overrides hushwire's timer: an outage or an alert \
+            storm then causes duplicate pages",
+        fix: "remove that flag on all members, one at a time. Deploy a container again, because a restart keeps its \
+            old flags; for a service, run `systemctl daemon-reload`, and restart it",
     }
-    ReplacedConfiguration = "replaced_configuration", Identified, "Container" {
+    ReplacedConfiguration = "replaced_configuration", Identified, "Container", ChangeConfiguration {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
-        fix: "restart its container, one member at a time and two minutes apart; a reload is not enough",
+        fix: "a reload is not enough, and a typo would keep it from starting. So run `amtool check-config` on the new \
+            file, and only then restart its container; see \"Change alertmanager.yml\" in \
+            /usr/share/doc/hushwire/docker/README.md",
     }
 
     // Special cases of the causes above, which `doctor` must tell apart to say what explains what.

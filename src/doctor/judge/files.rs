@@ -93,7 +93,8 @@ mod tests {
     #[test]
     fn replaced_configuration_is_a_warning() {
         after(|scene| scene.listening().files.replaced_configuration = Some("/etc/am.yml".into()))
-            .warns(Cause::ReplacedConfiguration, "/etc/am.yml was replaced");
+            .warns(Cause::ReplacedConfiguration, "/etc/am.yml was replaced")
+            .says("`amtool check-config`");
     }
 
     #[test]

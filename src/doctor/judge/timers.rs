@@ -133,7 +133,9 @@ mod tests {
         let exchange = "--cluster.pushpull-interval=1m";
         with_timers("--cluster.probe-interval=1s", true, 500)
             .warns(Cause::DefaultTimer, "interval=1s repeats");
-        with_timers(exchange, true, 500).warns(Cause::DefaultTimer, "interval=1m repeats");
+        with_timers(exchange, true, 500)
+            .warns(Cause::DefaultTimer, "interval=1m repeats")
+            .says("Deploy a container again");
         with_timers(exchange, true, 500_000).passes("");
         with_timers(exchange, true, 0).passes("");
     }
