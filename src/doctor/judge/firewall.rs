@@ -34,10 +34,10 @@ pub(super) fn overlay_fix(
     let opening = Opening::new(facts, status, direction);
     if let Some(machine) = machine {
         let text = format!(
-            "allow {} on {machine}: `{}`, or first in the chain of nftables `{}`. `hushwire doctor` \
+            "allow {} on {machine}: `ufw prepend {}`, or first in the chain of nftables `{}`. `hushwire doctor` \
              there prints the exact fix for its firewall",
             opening.subject(),
-            opening.rule(&Tool::Ufw { has_deny_rules: false }),
+            ufw_rule(direction, opening.interface, opening.port),
             opening.rule(&Tool::Nftables),
         );
         return OverlayFix { text, quotes_rule: false };
@@ -154,10 +154,7 @@ impl Tool {
         let is_in = direction == Direction::In;
         match self {
             Self::Ufw { has_deny_rules } => {
-                let position = if *has_deny_rules { "prepend " } else { "" };
-                let direction = if is_in { "in" } else { "out" };
-                let port = port.map_or(String::new(), |port| format!(" to any port {port}"));
-                format!("ufw {position}allow {direction} on {interface}{port}")
+                ufw_commands(&ufw_rule(direction, interface, port), *has_deny_rules).join("\n")
             }
             // The firewalld zone that our package ships allows only gossip and ping.
             Self::Firewalld => {
@@ -182,8 +179,9 @@ impl Tool {
     /// Returns the rule that lets the tunnel's datagrams leave this machine for a port.
     fn underlay_rule(&self, port: u16) -> String {
         match self {
-            Self::Ufw { has_deny_rules: true } => format!("ufw prepend allow out {port}/udp"),
-            Self::Ufw { has_deny_rules: false } => format!("ufw allow out {port}/udp"),
+            Self::Ufw { has_deny_rules } => {
+                ufw_commands(&format!("allow out {port}/udp"), *has_deny_rules).join(" && ")
+            }
             Self::Iptables(command) => {
                 format!("{command} -I OUTPUT -p udp --dport {port} -j ACCEPT")
             }
@@ -199,6 +197,21 @@ impl Tool {
             Self::Nftables => format!(", first in the {} chain of nftables", direction.hook()),
         }
     }
+}
+
+fn ufw_rule(direction: Direction, interface: &str, port: Option<u16>) -> String {
+    let direction = if direction == Direction::In { "in" } else { "out" };
+    let port = port.map(|port| format!(" to any port {port}")).unwrap_or_default();
+    format!("allow {direction} on {interface}{port}")
+}
+
+/// Returns the commands that put a rule before the operator's `deny` rules.
+fn ufw_commands(rule: &str, has_deny_rules: bool) -> Vec<String> {
+    if !has_deny_rules {
+        return vec![format!("ufw {rule}")];
+    }
+    // `prepend` skips a rule that exists further down. Deleting one that does not exist succeeds.
+    vec![format!("ufw delete {rule}"), format!("ufw prepend {rule}")]
 }
 
 #[cfg(test)]
@@ -221,7 +234,10 @@ mod tests {
     fn each_tool_gets_its_own_rule() {
         for (tool, rule) in [
             (Tool::Ufw { has_deny_rules: false }, "\nufw allow in on hush0\n"),
-            (Tool::Ufw { has_deny_rules: true }, "\nufw prepend allow in on hush0\n"),
+            (
+                Tool::Ufw { has_deny_rules: true },
+                "\nufw delete allow in on hush0\nufw prepend allow in on hush0\n",
+            ),
             (Tool::Firewalld, "--zone=hushwire --change-interface=hush0"),
             (
                 Tool::Iptables("iptables-legacy".into()),

@@ -122,8 +122,12 @@ mod advice {
 
     #[test]
     fn precedes_a_deny_rule_of_ufw() {
-        let firewall = "ufw allow 51820 && ufw deny 9094 && ufw --force enable";
-        follow(GOSSIP_ONLY, Family::V4, firewall, apply_firewall_fix);
+        // ufw skips a rule that it has already, even if that one comes too late.
+        for old_rule in ["true", "ufw allow in on hush0"] {
+            let firewall =
+                format!("ufw allow 51820 && ufw deny 9094 && {old_rule} && ufw --force enable");
+            follow(GOSSIP_ONLY, Family::V4, &firewall, apply_firewall_fix);
+        }
     }
 
     #[test]
