@@ -643,6 +643,13 @@ causes! {
         message: "{detail}",
         fix: "once all members have had the first deploy, take the next step",
     }
+
+    // Warnings about what happens at Alertmanager's next start.
+    RefusedConfiguration = "refused_configuration", Identified, "Next start" {
+        message: "it refused its configuration at the last reload, so it will not start again with that file",
+        fix: "do not restart it, or any member with the same file. Its log has the error: correct the file, and \
+            reload it again",
+    }
 }
 
 impl Cause {

@@ -147,6 +147,7 @@ pub(crate) struct Metrics {
     pub(crate) failed_peers: usize,
     /// The failed notification requests, for each integration that has any.
     pub(crate) failed_requests: BTreeMap<String, f64>,
+    pub(crate) has_refused_reload: bool,
 }
 
 /// Alertmanager's own files.
