@@ -650,6 +650,17 @@ causes! {
         fix: "do not restart it, or any member with the same file. Its log has the error: correct the file, and \
             reload it again",
     }
+
+    // Warnings about gossip that works, and has lost its margin.
+    UsingFallback = "using_fallback", Identified, "TCP fallback" {
+        message: "up by TCP, because {detail}",
+        fix: "let UDP pass",
+    }
+    LauncherTimersMissing = "launcher_timers_missing", Identified, "Timers", UseTimers {
+        message: "it has the default cluster timers because it lacks the launcher, so an outage of 6 s causes \
+            duplicate pages",
+        fix: "start it through `hushwire attach UNIT` or `hushwire exec`",
+    }
 }
 
 impl Cause {

@@ -125,10 +125,20 @@ pub(crate) struct Listening {
 }
 
 pub(crate) struct Timers {
-    /// True if the launcher has added the timers that the operator did not set.
-    pub(crate) are_from_launcher: bool,
+    pub(crate) source: TimerSource,
     /// The size of its state in bytes; 0 if that cannot be measured.
     pub(crate) state_size: u64,
+}
+
+/// Where the timers come from that the operator has not set.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimerSource {
+    Launcher,
+    /// They are Alertmanager's defaults, because it was started without the launcher.
+    NoLauncher,
+    /// They are Alertmanager's defaults because of `--no-timers` or a wrapper, or for a reason that
+    /// a sidecar cannot see.
+    Choice,
 }
 
 /// The responses of Alertmanager's API.

@@ -63,8 +63,15 @@ pub(super) fn checks(
 
 fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> Check {
     if let Some(reason) = peer.tcp.reason() {
-        return Check::passed(format!("up by TCP, because {reason}"))
-            .with_fix(format!("for lower latency, {}", udp_advice(facts, status, peer)));
+        let advice = udp_advice(facts, status, peer);
+        let warning = Check::warning(Cause::UsingFallback, reason);
+        return if is_tcp_by_choice(facts, peer) {
+            Check::passed(warning.message).with_fix(format!("for lower latency, {advice}"))
+        } else {
+            warning.with_fix(format!(
+                "no fallback is left, and packet loss delays all gossip: {advice}"
+            ))
+        };
     }
 
     let age = duration(peer.last_heard.map_or(0.0, |time| status.time - time));
@@ -84,6 +91,13 @@ fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> 
         }
         _ => check,
     }
+}
+
+/// Returns true if either machine has only TCP endpoints.
+fn is_tcp_by_choice(facts: &Facts, peer: &PeerStatus) -> bool {
+    let own = facts.config.as_ref().map(|config| &config.interface);
+    own.is_some_and(|own| !own.has_endpoint && !own.tcp_ports.is_empty())
+        || peer.udp_endpoints().next().is_none() && !peer.configured_endpoints.is_empty()
 }
 
 /// Returns what would let UDP pass to a peer that uses the TCP fallback.
@@ -279,9 +293,26 @@ mod tests {
     }
 
     #[test]
-    fn tunnel_over_tcp_names_the_ports_to_open() {
-        after(|scene| scene.change_peer(|peer| peer.tcp = Tcp { to: true, from: true }))
-            .passes("open UDP port 51820 there and UDP port 51820 here");
+    fn tunnel_over_tcp_gets_a_warning_unless_a_machine_has_only_tcp() {
+        let over_tcp = |change: fn(&mut Scene)| {
+            after(|scene| {
+                scene.change_peer(|peer| peer.tcp = Tcp { to: true, from: true });
+                change(scene);
+            })
+        };
+        over_tcp(|_| ())
+            .warns(Cause::UsingFallback, "open UDP port 51820 there and UDP port 51820 here");
+        over_tcp(|scene| scene.change_peer(|peer| peer.configured_endpoints.clear()))
+            .warns(Cause::UsingFallback, "open UDP port 51820 here");
+        over_tcp(|scene| {
+            scene.change_peer(|peer| peer.configured_endpoints = vec!["tcp:b:443".into()])
+        })
+        .passes("up by TCP");
+        over_tcp(|scene| {
+            scene.config().interface.has_endpoint = false;
+            scene.config().interface.tcp_ports.push(443);
+        })
+        .passes("up by TCP");
     }
 
     #[test]

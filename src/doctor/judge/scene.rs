@@ -383,7 +383,7 @@ fn member() -> Member {
     };
     let storage = Storage { path: "/alertmanager".into(), access: Access::Writable };
     let listening = Listening {
-        timers: Some(Timers { are_from_launcher: true, state_size: 500 }),
+        timers: Some(Timers { source: TimerSource::Launcher, state_size: 500 }),
         age: Some(Duration::from_secs(60)),
         api: Ok(api),
         has_other_launcher: false,

@@ -8,7 +8,7 @@ use crate::alertmanager::flags::Flags;
 use crate::alertmanager::launch::timers;
 use crate::cause::{Cause, Context};
 use crate::deployment::{Advice, Deployment};
-use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, Timers};
+use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, TimerSource, Timers};
 use crate::doctor::facts::gossip::SlowPeer;
 
 const PROBE: &str = "--cluster.probe-interval";
@@ -17,14 +17,19 @@ const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
 /// The traffic that is worth a note, in bytes per second. It amounts to 9 GB a day.
 const TRAFFIC_THRESHOLD: f64 = 100e3;
 
-/// Returns what the timers cost. They are the operator's choice, so none of this is a failure.
+/// Returns what the timers cost. The cluster works with any of them, so none of this is a failure.
 pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) -> Vec<Check> {
     let Some(flags) = &member.flags else { return Vec::new() };
-    let Timers { are_from_launcher, state_size } = timers;
-    let mut checks = if *are_from_launcher {
-        repeated_defaults(flags, *state_size)
-    } else {
-        default_timers(flags, deployment, member.is_in_container()).into_iter().collect()
+    let Timers { source, state_size } = timers;
+    let mut checks = match source {
+        TimerSource::Launcher => repeated_defaults(flags, *state_size),
+        TimerSource::NoLauncher if !has_own_timers(flags) => {
+            let warning = Check::warning(Cause::LauncherTimersMissing, "");
+            vec![warning.with_host_fix(start_through_launcher(member))]
+        }
+        TimerSource::NoLauncher | TimerSource::Choice => {
+            default_timers(flags, deployment, member).into_iter().collect()
+        }
     };
     checks.extend(heavy_traffic(flags, *state_size));
     checks
@@ -46,20 +51,30 @@ fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
 }
 
 /// Returns a note if a member without the launcher's timers probes at the default interval.
-fn default_timers(flags: &Flags, deployment: &Deployment, is_container: bool) -> Option<Check> {
+fn default_timers(flags: &Flags, deployment: &Deployment, member: &Member) -> Option<Check> {
     let unwanted = match flags.duration(PROBE) {
         None => "--no-timers".to_owned(),
         Some(DEFAULT_PROBE_INTERVAL) => format!("--no-timers or {PROBE}"),
         Some(_) => return None,
     };
-    let launcher = match is_container {
-        true => "`hushwire exec`",
-        false => "`hushwire attach UNIT` or `hushwire exec`",
-    };
-    let fix = Advice::UseTimers.or(deployment, format!("start it through {launcher}"));
+    let fix = Advice::UseTimers.or(deployment, start_through_launcher(member));
     Some(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
         "an outage of 6 s then causes duplicate notifications. To avoid that, {fix}, without {unwanted}",
     )))
+}
+
+/// Returns true if the operator has tuned how the cluster detects and repairs an outage.
+fn has_own_timers(flags: &Flags) -> bool {
+    let names = [PROBE, "--cluster.probe-timeout", PUSH_PULL, "--cluster.reconnect-interval"];
+    names.iter().any(|name| flags.value(name).is_some())
+}
+
+fn start_through_launcher(member: &Member) -> &'static str {
+    if member.is_in_container() {
+        "start it through `hushwire exec`"
+    } else {
+        "start it through `hushwire attach UNIT` or `hushwire exec`"
+    }
 }
 
 fn heavy_traffic(flags: &Flags, state_size: u64) -> Option<Check> {
@@ -120,33 +135,34 @@ fn flags_for(round_trip: Duration, interval: Duration) -> String {
 mod tests {
     use super::super::scene::{Findings, after, flags};
     use super::*;
+    use TimerSource::{Choice, Launcher, NoLauncher};
 
-    fn with_timers(line: &str, are_from_launcher: bool, state_size: u64) -> Findings {
+    fn with_timers(line: &str, source: TimerSource, state_size: u64) -> Findings {
         after(|scene| {
             scene.member().flags = Some(flags(line));
-            scene.listening().timers = Some(Timers { are_from_launcher, state_size });
+            scene.listening().timers = Some(Timers { source, state_size });
         })
     }
 
     #[test]
     fn flag_that_repeats_a_default_gets_a_warning() {
         let exchange = "--cluster.pushpull-interval=1m";
-        with_timers("--cluster.probe-interval=1s", true, 500)
+        with_timers("--cluster.probe-interval=1s", Launcher, 500)
             .warns(Cause::DefaultTimer, "interval=1s repeats");
-        with_timers(exchange, true, 500)
+        with_timers(exchange, Launcher, 500)
             .warns(Cause::DefaultTimer, "interval=1m repeats")
             .says("Deploy a container again");
-        with_timers(exchange, true, 500_000).passes("");
-        with_timers(exchange, true, 0).passes("");
+        with_timers(exchange, Launcher, 500_000).passes("");
+        with_timers(exchange, Launcher, 0).passes("");
     }
 
     #[test]
     fn other_timers_pass_with_their_cost() {
-        with_timers("", false, 500).passes("default cluster timers");
-        with_timers("--cluster.probe-interval=2s", false, 500)
+        with_timers("", Choice, 500).passes("default cluster timers");
+        with_timers("--cluster.probe-interval=2s", Choice, 500)
             .passes("")
             .omits("default cluster timers");
-        with_timers("--cluster.pushpull-interval=5s", true, 1_000_000)
+        with_timers("--cluster.pushpull-interval=5s", Launcher, 1_000_000)
             .passes("--cluster.pushpull-interval=20s");
     }
 
@@ -170,5 +186,15 @@ mod tests {
             |round_trip| flags_for(Duration::from_millis(round_trip), DEFAULT_PROBE_INTERVAL);
         assert_eq!(flags(601), "--cluster.probe-timeout=1000ms --cluster.probe-interval=2000ms");
         assert_eq!(flags(510), "--cluster.probe-timeout=800ms");
+    }
+
+    #[test]
+    fn default_timers_get_a_warning_only_if_nobody_chose_them() {
+        with_timers("", NoLauncher, 500)
+            .warns(Cause::LauncherTimersMissing, "`hushwire attach UNIT`");
+        with_timers("--cluster.probe-interval=1s", NoLauncher, 500)
+            .passes("default cluster timers");
+        with_timers("--cluster.pushpull-interval=5s", NoLauncher, 500)
+            .passes("default cluster timers");
     }
 }

@@ -1,6 +1,7 @@
 //! Inspects the Alertmanager on this machine: where its gossip port is open, and what its API says.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +29,8 @@ use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_label;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{
-    Alertmanager, Api, Files, Launch, Listening, Member, Metrics, OpenPort, Starter, State, Timers,
+    Alertmanager, Api, Files, Launch, Listening, Member, Metrics, OpenPort, Starter, State,
+    TimerSource, Timers,
 };
 use crate::doctor::judge::launcher;
 use crate::health::status::{InterfaceStatus, Status};
@@ -306,11 +308,21 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
         memberlist::state_size(own, &flags.label(), STATE_TIMEOUT)
     };
 
+    // A program in between, such as sudo, may have cleared the launcher's variable.
+    let has_launcher = |process| {
+        successors(Some(process), Process::parent).any(|process| process.launch_mode().is_some())
+    };
     // The launcher sets all missing timers or none. `--no-timers` also turns the leave message off.
-    let are_from_launcher = timers::missing(flags).is_empty()
-        && !leave_opt_out::is_turned_off(own)
-        && observed.process.is_none_or(|process| process.launch_mode().is_some());
-    Some(Timers { are_from_launcher, state_size })
+    let source = if leave_opt_out::is_turned_off(own) {
+        TimerSource::Choice
+    } else if observed.process.is_some_and(|process| !has_launcher(process)) {
+        TimerSource::NoLauncher
+    } else if timers::missing(flags).is_empty() {
+        TimerSource::Launcher
+    } else {
+        TimerSource::Choice
+    };
+    Some(Timers { source, state_size })
 }
 
 fn read_api(observed: &Observed) -> Result<Api, String> {

@@ -28,9 +28,9 @@ fn identities(count: usize) -> Vec<Identity> {
 }
 
 fn start<'lab>(tunnel: &Tunnel<'lab>, configuration: &str, flags: &[&str]) -> Alertmanager<'lab> {
-    let mut all = tunnel.alertmanager_flags();
-    all.extend(flags.iter().map(|flag| flag.to_string()));
-    Alertmanager::start_with(tunnel.machine(), configuration, &all)
+    let flags: Vec<_> = flags.iter().map(ToString::to_string).collect();
+    let launcher = tunnel.launcher(&["--no-timers"]);
+    Alertmanager::start_through(tunnel.machine(), &launcher, configuration, &flags)
 }
 
 /// Waits until `doctor` passes with exactly these warnings, and returns what they say.
@@ -146,9 +146,12 @@ fn frozen_alertmanager_is_a_failure() {
 fn member_or_failed_address_that_the_file_lacks_is_named() {
     let (lab, identities) = (Lab::new(3), identities(3));
     let tunnels = Tunnel::start_all(&lab, &identities);
+    // The launcher would drop this peer.
+    let mut flags = tunnels[1].alertmanager_flags();
+    flags.extend([SLOW_PROBES, "--cluster.peer=127.0.0.1:1"].map(String::from));
     let _all = [
         start(&tunnels[0], CONFIGURATION, &[SLOW_PROBES]),
-        start(&tunnels[1], CONFIGURATION, &[SLOW_PROBES, "--cluster.peer=127.0.0.1:1"]),
+        Alertmanager::start(lab.machine(2), &flags),
         start(&tunnels[2], CONFIGURATION, &[SLOW_PROBES]),
     ];
     warned(&tunnels[0], &[]);

@@ -189,7 +189,8 @@ fn doctor_notes_default_timers_and_heavy_state_exchange() {
     let config = tunnels[1].config_path().display().to_string();
     let in_pod = ["KUBERNETES_SERVICE_HOST=127.0.0.1", HUSHWIRE, "doctor", "--config", &config];
     let said = String::from_utf8(lab.machine(2).attempt("env", &in_pod).stdout).expect("text");
-    assert_says(&said, "start it through `hushwire exec`, without --no-timers");
+    assert_says(&said, "! it has the default cluster timers because it lacks the launcher");
+    assert_says(&said, "duplicate pages start it through `hushwire exec` see");
     for _ in 0..10 {
         launched.silence(&random_text(50_000));
     }

@@ -305,7 +305,7 @@ mod timed {
         let text = tunnels[0].said("doctor");
         let fix =
             "open UDP port 51820 there and UDP port 51820 here, also in the firewalls on the path";
-        assert!(text.contains(fix), "{text}");
+        assert!(text.contains("! up by TCP") && text.contains(fix), "{text}");
 
         let large = "plaintext ".repeat(40_000 / 10);
         let silence = alertmanagers[0].silence(&large);
