@@ -650,6 +650,14 @@ causes! {
         fix: "do not restart it, or any member with the same file. Its log has the error: correct the file, and \
             reload it again",
     }
+    NotRestarted = "not_restarted", Identified, "Next start" {
+        message: "{detail}",
+        fix: "give it the restart policy always, and a stop signal",
+    }
+    MemberNotEnabled = "member_not_enabled", Identified, "Next start" {
+        message: "its unit {detail} is not enabled, and no other unit starts it, so it stays down after a reboot",
+        fix: "enable that unit",
+    }
 
     // Warnings about gossip that works, and has lost its margin.
     UsingFallback = "using_fallback", Identified, "TCP fallback" {

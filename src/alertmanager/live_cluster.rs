@@ -163,6 +163,16 @@ pub(crate) fn proxy_advice() -> String {
     )
 }
 
+/// Returns the process of this machine's member, on the overlay or not; `None` if it can only be
+/// guessed. This sends no request.
+pub(crate) fn member(config: &Config) -> Option<Process> {
+    let on_overlay = processes().into_iter().find(|process| is_on_overlay(*process, config));
+    on_overlay.or_else(|| match &candidates(config)[..] {
+        [only] if !only.is_guess => Some(only.process),
+        _ => None,
+    })
+}
+
 /// Returns true if `strict` blocks the gossip of an Alertmanager outside the overlay.
 pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
     Local::of(process, config).is_some_and(|local| local.is_cut_off)

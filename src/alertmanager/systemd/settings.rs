@@ -18,7 +18,7 @@ impl Settings {
     }
 
     /// Parses the output of `systemctl show`, which has neither comments nor continuation lines.
-    pub(super) fn parse_properties(text: &str) -> Self {
+    pub(crate) fn parse_properties(text: &str) -> Self {
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         Self(pairs.map(|(name, value)| (name.into(), value.into())).collect())
     }

@@ -49,6 +49,9 @@ pub(crate) struct Config {
     labels: BTreeMap<String, String>,
     /// The seconds between the stop signal and SIGKILL; `None` means Docker's default of 10.
     pub(crate) stop_timeout: Option<i64>,
+    /// Empty unless the definition or the image names one. podman always reports one.
+    #[serde(deserialize_with = "or_default")]
+    stop_signal: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -131,10 +134,28 @@ impl Details {
         self.config.labels.contains_key("com.docker.swarm.task.id")
     }
 
-    /// Returns true if `stop_timeout` can be trusted. Swarm and podman-compose do not store
-    /// `stop_grace_period` in the container.
+    /// Returns true if Swarm, Nomad or Kubernetes starts the container, and restarts it.
+    pub(crate) fn is_orchestrated(&self) -> bool {
+        let labels = ["com.hashicorp.nomad.alloc_id", "io.kubernetes.pod.name"];
+        self.is_swarm_task() || labels.iter().any(|label| self.config.labels.contains_key(*label))
+    }
+
+    /// Returns the unit that podman names as the container's owner. podman-compose names one that
+    /// may not exist.
+    pub(crate) fn podman_unit(&self) -> Option<&str> {
+        self.config.labels.get("PODMAN_SYSTEMD_UNIT").map(String::as_str)
+    }
+
+    /// Returns true if the container has a stop signal. Without one, Docker treats any signal as a
+    /// manual stop, and no longer restarts the container after a crash.
+    pub(crate) fn has_stop_signal(&self) -> bool {
+        !self.config.stop_signal.is_empty()
+    }
+
+    /// Returns true if `stop_timeout` can be trusted. An orchestrator and podman-compose keep the
+    /// timeout to themselves.
     pub(crate) fn shows_stop_timeout(&self) -> bool {
-        !self.is_swarm_task() && !self.config.labels.contains_key("io.podman.compose.project")
+        !self.is_orchestrated() && !self.config.labels.contains_key("io.podman.compose.project")
     }
 
     pub(crate) fn is_on_host_network(&self) -> bool {
@@ -143,6 +164,16 @@ impl Details {
 
     pub(crate) fn has_restart_policy(&self) -> bool {
         !["", "no"].contains(&self.host_config.restart_policy.name.as_str())
+    }
+
+    /// Returns the restart policy; empty or `no` if there is none.
+    pub(crate) fn restart_policy(&self) -> &str {
+        &self.host_config.restart_policy.name
+    }
+
+    /// Returns the directory of the container's Compose project.
+    pub(crate) fn compose_directory(&self) -> Option<&Path> {
+        self.config.labels.get("com.docker.compose.project.working_dir").map(Path::new)
     }
 
     pub(crate) fn publishes_any(&self) -> bool {

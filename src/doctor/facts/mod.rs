@@ -10,6 +10,7 @@ pub(crate) mod firewall;
 pub(crate) mod gossip;
 pub(crate) mod host;
 pub(crate) mod ruleset;
+pub(crate) mod startup;
 pub(crate) mod supervisor;
 pub(crate) mod tunnels;
 
@@ -65,6 +66,7 @@ pub(crate) struct Observations {
     pub(crate) alertmanager: alertmanager::Alertmanager,
     pub(crate) gossip: gossip::Gossip,
     pub(crate) containers: containers::Containers,
+    pub(crate) startup: startup::Startup,
     /// The `hushwire run` that uses the configuration file.
     pub(crate) supervisor: Option<supervisor::Supervisor>,
     /// The programs that have not answered in time, such as `systemctl`.

@@ -266,7 +266,6 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
 fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
     let details = &member.details;
     let name = details.name();
-    let is_service = details.service().is_some();
     let note = |problem: &str| Check::note(format!("container {name} {problem}"));
     let warning = |problem: &str| {
         Check::warning(Cause::ContainerSetup, &format!("container {name} {problem}"))
@@ -291,17 +290,13 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
         risks.push(note(problem).with_fix(fix));
     }
     if member.stops_too_fast && details.shows_stop_timeout() {
-        let line = if is_service {
+        let line = if details.service().is_some() {
             format!("stop_grace_period: {STOP_TIMEOUT}s")
         } else {
             format!("--stop-timeout {STOP_TIMEOUT}")
         };
         let problem = "may be killed at a stop before it has saved its silences";
         risks.push(note(problem).with_fix(add_line(details, &line, "service")));
-    }
-    if is_service && !details.is_swarm_task() && !details.has_restart_policy() {
-        let problem = "has no restart policy, so Docker does not start it at a boot";
-        risks.push(note(problem).with_fix(add_line(details, "restart: always", "service")));
     }
     if config.interface.netns.is_some() && member.launcher.is_some() && !member.waits {
         let problem =
@@ -470,10 +465,6 @@ mod tests {
             scene.container().details = details(json!({"HostConfig": {"PortBindings": {}}}))
         })
         .notes("publishes no port");
-        after(|scene| {
-            scene.container().details = details(json!({"HostConfig": {"RestartPolicy": {}}}))
-        })
-        .notes("restart: always");
     }
 
     #[test]
@@ -500,6 +491,7 @@ mod tests {
         with(json!({service: "am"})).notes("stop_grace_period: 30s");
         with(json!({service: "am", "io.podman.compose.project": "a"})).passes("");
         with(json!({"com.docker.swarm.task.id": "1"})).passes("");
+        with(json!({"com.hashicorp.nomad.alloc_id": "1"})).passes("");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::*;
 use crate::doctor::facts::containers::{Container, Setup};
 use crate::doctor::facts::gossip::RollCall;
+use crate::doctor::facts::startup::{Boot, Startup, Unit};
 use crate::doctor::facts::supervisor::Supervisor;
 use crate::doctor::facts::tunnels::{PING_COUNT, PeerProbe, Replies, Traffic, Tunnel};
 use crate::doctor::facts::{Daemon, Facts, Observations};
@@ -63,6 +64,11 @@ pub(super) fn listed(addresses: &[&str]) -> Option<Alive> {
     Some(addresses.iter().zip(b'a'..).map(entry).collect())
 }
 
+/// Returns a unit that restarts Alertmanager after a crash.
+pub(super) fn unit(boot: Boot) -> Unit {
+    Unit { name: "am.service".into(), boot, restarts: Some(true) }
+}
+
 impl Scene {
     pub(super) fn healthy() -> Self {
         let daemon =
@@ -82,6 +88,7 @@ impl Scene {
             rule: StrictRule::On(Users::Only([UID].into())),
             owner: Some(Owner { uid: UID, name: None }),
         };
+        seen.startup = Startup::Service(unit(Boot::Starts));
         seen.gossip.roll_call = Some(RollCall {
             has_all_peers: true,
             present: vec!["machine2".into()],

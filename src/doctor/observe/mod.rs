@@ -17,6 +17,7 @@ mod ping;
 pub(super) mod settle;
 mod sockets;
 pub(super) mod starter;
+mod startup;
 mod strays;
 mod supervisor;
 mod udp_gossip;
@@ -26,11 +27,13 @@ use std::thread;
 
 use super::facts::alertmanager::{Alertmanager, State};
 use super::facts::cluster_view::ClusterView;
-use super::facts::containers::Containers;
 use super::facts::tunnels::Tunnels;
 use super::facts::{Daemon, Facts, Observations};
+use crate::alertmanager::live_cluster;
+use crate::alertmanager::observe::discover::Process;
 use crate::config::model::Keys;
 use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::ClientError;
 use crate::health::state::DaemonState;
 use crate::sys::command;
 use crate::sys::parallel::join;
@@ -40,16 +43,19 @@ use kernel::DropCounters;
 pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
     let mut seen = match &facts.daemon {
         Ok(daemon) => running(facts, daemon, keys),
-        Err(error) => {
-            let host = host::stopped(facts, error);
-            let alertmanager =
-                Alertmanager { launch: alertmanager::launch(facts), ..Default::default() };
-            let containers = containers::inspect(facts, alertmanager.is_missing());
-            Observations { host, alertmanager, containers, ..Default::default() }
-        }
+        Err(error) => stopped(facts, error),
     };
     seen.supervisor = supervisor::inspect(facts, &seen.alertmanager);
     seen.hung_programs = command::hung_programs();
+    seen
+}
+
+fn stopped(facts: &Facts, error: &ClientError) -> Observations {
+    let alertmanager = Alertmanager { launch: alertmanager::launch(facts), ..Default::default() };
+    let mut seen =
+        Observations { host: host::stopped(facts, error), alertmanager, ..Default::default() };
+    seen.containers = containers::inspect(facts, seen.alertmanager.is_missing());
+    inspect_process(facts, None, &mut seen);
     seen
 }
 
@@ -58,30 +64,23 @@ fn running(facts: &Facts, daemon: &Daemon, keys: Option<&Keys>) -> Observations 
     let netns = OverlayNetns::of(status, facts.config.as_ref());
 
     // These three are independent, and the probes of the tunnels mostly wait.
-    let (host, (alertmanager, containers), tunnels) = thread::scope(|scope| {
+    let mut seen = thread::scope(|scope| {
         let host = scope.spawn(|| host::running(facts, status, keys));
         let member = scope.spawn(|| member(facts, status, &netns));
         let tunnels = tunnels(facts, daemon, &netns);
-        (join(host), join(member), tunnels)
+        Observations { host: join(host), tunnels, ..join(member) }
     });
 
-    let view = ClusterView::new(facts, daemon, &tunnels.peers);
-    let healthy: Vec<_> = tunnels.peers.iter().filter(|probe| view.is_healthy(probe)).collect();
-    let gossip = gossip::probe(facts, &netns, &alertmanager, &healthy);
-    let firewalls = firewall::inspect(facts, status, &netns, &view, &gossip);
-    Observations {
-        host,
-        tunnels,
-        firewalls,
-        alertmanager,
-        gossip,
-        containers,
-        ..Default::default()
-    }
+    let view = ClusterView::new(facts, daemon, &seen.tunnels.peers);
+    let healthy: Vec<_> =
+        seen.tunnels.peers.iter().filter(|probe| view.is_healthy(probe)).collect();
+    seen.gossip = gossip::probe(facts, &netns, &seen.alertmanager, &healthy);
+    seen.firewalls = firewall::inspect(facts, status, &netns, &view, &seen.gossip);
+    seen
 }
 
-/// Inspects Alertmanager, and then its container and its files.
-fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> (Alertmanager, Containers) {
+/// Inspects Alertmanager, and then its container, its files and what starts it.
+fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> Observations {
     let (mut alertmanager, process) = alertmanager::inspect(facts, status, netns);
     let is_missing = !status.interface.attached || alertmanager.is_missing();
     let containers = containers::inspect(facts, is_missing);
@@ -95,7 +94,23 @@ fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> (Alertma
         let mounts = containers.member().map_or(&[][..], |member| &member.details.mounts);
         listening.files = files::of_attached(process, mounts);
     }
-    (alertmanager, containers)
+
+    let mut seen = Observations { alertmanager, containers, ..Default::default() };
+    inspect_process(facts, process, &mut seen);
+    seen
+}
+
+/// Inspects what starts the member. `process` is the member's, if that listens on the overlay.
+fn inspect_process(facts: &Facts, process: Option<Process>, seen: &mut Observations) {
+    let Some(config) = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)
+    else {
+        return;
+    };
+    let process = process.or_else(|| live_cluster::member(config));
+    // A sidecar sees neither systemd nor Docker.
+    if let Some(process) = process.filter(|_| !facts.deployment.is_sidecar()) {
+        seen.startup = startup::inspect(config, process);
+    }
 }
 
 /// Probes each peer, and then looks on this machine for the causes of silence and packet loss.

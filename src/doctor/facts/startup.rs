@@ -1,0 +1,50 @@
+//! The observations of what starts Alertmanager again after a crash or a reboot.
+
+use crate::container::engine::Details;
+
+#[derive(Default)]
+pub(crate) enum Startup {
+    /// Alertmanager's process was not found, no unit runs it, or `doctor` runs in a container.
+    #[default]
+    Unknown,
+    Service(Unit),
+    Container(Box<OwnedContainer>),
+}
+
+pub(crate) struct OwnedContainer {
+    pub(crate) details: Details,
+    /// The systemd unit that starts it.
+    pub(crate) unit: Option<Unit>,
+    /// True for podman, which has no daemon that would start it at a boot.
+    pub(crate) is_podman: bool,
+}
+
+pub(crate) struct Unit {
+    pub(crate) name: String,
+    pub(crate) boot: Boot,
+    /// Whether systemd restarts Alertmanager after a crash; `None` if the unit runs a supervisor.
+    pub(crate) restarts: Option<bool>,
+}
+
+/// What the next boot does with a unit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Boot {
+    /// The unit is enabled, or another unit starts it.
+    Starts,
+    /// `systemctl enable` would make it start.
+    Disabled,
+    /// It is static, generated or transient, and no other unit starts it.
+    NotInstalled,
+}
+
+impl OwnedContainer {
+    /// Returns true if its engine starts it at a boot, even after a reload by SIGHUP.
+    pub(crate) fn starts_at_boot(&self) -> bool {
+        self.details.restart_policy() == "always"
+    }
+
+    /// Returns true if its engine restarts it after a crash, even after a reload by SIGHUP.
+    pub(crate) fn restarts(&self) -> bool {
+        self.details.has_restart_policy() && (self.is_podman || self.details.has_stop_signal())
+    }
+}

@@ -1,0 +1,212 @@
+//! Finds what starts Alertmanager again after a crash or a reboot: its unit, or its container's
+//! owner.
+
+use std::collections::BTreeSet;
+use std::iter::successors;
+use std::path::{Path, PathBuf};
+
+use crate::alertmanager::observe::discover::{self, Process};
+use crate::alertmanager::systemd::settings::Settings;
+use crate::alertmanager::systemd::{is_booted, systemctl};
+use crate::config::model::Config;
+use crate::container::engine::{self, Details, Docker};
+use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
+
+/// The properties that name the units which start a unit.
+const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy"];
+/// The programs that exit when the Alertmanager below them does.
+const WRAPPERS: [&str; 7] = ["hushwire", "sh", "bash", "dash", "sudo", "su", "runuser"];
+const CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "podman-compose"];
+
+pub(super) fn inspect(config: &Config, member: Process) -> Startup {
+    let found = match member.other_container() {
+        Some((engine, id)) => container(config, &id, engine == "podman"),
+        None => service(member),
+    };
+    found.unwrap_or_default()
+}
+
+fn service(member: Process) -> Option<Startup> {
+    let properties = show(&[&system_unit(member)?]).pop()?;
+    let main = Process { pid: properties.value("MainPID")?.parse().ok()? };
+    let is_wrapper = |parent: &Process| WRAPPERS.contains(&parent.name().as_str());
+    let mut chain = successors(Some(member), |child| child.parent().filter(is_wrapper));
+
+    let unit = describe(&properties)?;
+    let restarts = unit.restarts.filter(|_| chain.any(|process| process == main));
+    Some(Startup::Service(Unit { restarts, ..unit }))
+}
+
+fn container(config: &Config, id: &str, is_podman: bool) -> Option<Startup> {
+    let details = Docker::new(&config.docker_socket, engine::LIMIT).ok()?.details(id).ok()??;
+    let mut container = OwnedContainer { details, unit: None, is_podman };
+
+    // The search is slow, and a unit would add nothing to what Docker does already.
+    let needs_owner = is_podman || !container.starts_at_boot() || !container.restarts();
+    if needs_owner && !container.details.is_orchestrated() {
+        container.unit = owning_unit(&container.details).as_ref().and_then(describe);
+    }
+    Some(Startup::Container(Box::new(container)))
+}
+
+/// Returns the properties of the active unit that starts a container.
+fn owning_unit(container: &Details) -> Option<Settings> {
+    let is_active = |unit: &Settings| unit.value("ActiveState") == Some("active");
+    if let Some(unit) =
+        container.podman_unit().and_then(|name| show(&[name]).pop()).filter(is_active)
+    {
+        return Some(unit);
+    }
+
+    // A client that stays attached shows its unit, even if a script has started it.
+    let is_client = |process: &Process| {
+        let command: Vec<_> =
+            process.command().iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        starts(&command.join(" "), process.absolute(Path::new("")).as_deref(), container)
+    };
+    let attached = discover::processes().filter(is_client).find_map(system_unit);
+    if let Some(name) = attached {
+        return show(&[&name]).pop();
+    }
+
+    show(&["*.service"]).into_iter().filter(is_active).find(|unit| {
+        let directory = unit
+            .value("WorkingDirectory")
+            .map(|path| PathBuf::from(path.trim_start_matches(['-', '!'])));
+        unit.values("ExecStart").any(|line| starts(line, directory.as_deref(), container))
+    })
+}
+
+/// Returns true if a command line, run in a directory, starts this container.
+fn starts(line: &str, directory: Option<&Path>, container: &Details) -> bool {
+    let words: Vec<_> = line.split([' ', '=', '"', '\'']).collect();
+    let has = |wanted: &str| words.contains(&wanted);
+    if !words.iter().any(|word| CLIENTS.contains(&word.rsplit('/').next().unwrap_or_default())) {
+        return false;
+    }
+
+    let is_named = has(container.name()) || has("run") && has(&container.config.image);
+    let is_in_project = container.compose_directory().is_some_and(|project| {
+        directory == Some(project) || words.iter().any(|word| Path::new(word).starts_with(project))
+    });
+    is_named && (has("run") || has("start")) || is_in_project && (has("up") || has("start"))
+}
+
+/// Returns the unit of a process, unless that is a user's service manager.
+fn system_unit(process: Process) -> Option<String> {
+    process.unit().filter(|name| !name.starts_with("user@"))
+}
+
+fn describe(unit: &Settings) -> Option<Unit> {
+    let boot = match unit.value("UnitFileState") {
+        _ if starts_at_boot(unit, &show) => Boot::Starts,
+        Some("disabled" | "enabled-runtime" | "linked" | "indirect") => Boot::Disabled,
+        _ => Boot::NotInstalled,
+    };
+    // A unit that has only started a container does not notice its exit.
+    let restarts = unit.value("MainPID") != Some("0")
+        && !matches!(unit.value("Restart")?, "no" | "on-success" | "on-watchdog");
+    Some(Unit { name: unit.value("Id")?.to_owned(), boot, restarts: Some(restarts) })
+}
+
+/// Returns true if a unit is enabled, or one that starts at boot pulls it in.
+fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> bool {
+    let is_root = |unit: &Settings| {
+        unit.value("UnitFileState") == Some("enabled")
+            || unit.words("Names").iter().any(|name| name == "default.target")
+    };
+    if is_root(unit) {
+        return true;
+    }
+
+    let mut visited = BTreeSet::new();
+    let mut names = starters(unit);
+    while !names.is_empty() {
+        let units = show(&names.iter().map(String::as_str).collect::<Vec<_>>());
+        if units.iter().any(is_root) {
+            return true;
+        }
+        visited.extend(names);
+        names = units.iter().flat_map(starters).filter(|name| !visited.contains(name)).collect();
+    }
+    false
+}
+
+fn starters(unit: &Settings) -> Vec<String> {
+    let mut names: Vec<_> = STARTED_BY.iter().flat_map(|property| unit.words(property)).collect();
+    // The links in /run that made a target want it are gone after a boot.
+    if unit.value("UnitFileState") == Some("enabled-runtime") {
+        names.retain(|name| !name.ends_with(".target"));
+    }
+    names
+}
+
+/// Returns the properties of the units with these names or patterns; none if systemd does not run.
+fn show(names: &[&str]) -> Vec<Settings> {
+    let properties = format!(
+        "--property=Id,Names,ActiveState,UnitFileState,Restart,MainPID,ExecStart,WorkingDirectory,{}",
+        STARTED_BY.join(",")
+    );
+    let shown =
+        is_booted().then(|| systemctl(&[&["show", &properties, "--"], names].concat()).ok());
+    shown
+        .flatten()
+        .iter()
+        .flat_map(|text| text.split("\n\n"))
+        .map(Settings::parse_properties)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn command_starts_only_the_container_that_it_names() {
+        let container = serde_json::from_value(json!({
+            "Name": "/am",
+            "Config": {"Image": "prom/am:v1", "Labels": {"com.docker.compose.project.working_dir": "/srv/am"}},
+        }))
+        .unwrap();
+        for (line, directory, expected) in [
+            ("/usr/bin/docker run --rm --name=am other", "/", true),
+            ("docker run --rm prom/am:v1", "/", true),
+            ("{ path=/usr/bin/podman ; argv[]=/usr/bin/podman start -a am ; }", "/", true),
+            ("docker compose up --detach", "/srv/am/", true),
+            ("python3 /usr/bin/docker-compose -f /srv/am/compose.yml up", "/", true),
+            ("docker compose up", "/srv/amx", false),
+            ("docker compose logs", "/srv/am", false),
+            ("docker logs -f am", "/", false),
+            ("docker run --name am2 other", "/", false),
+            ("backup run am", "/srv/am", false),
+        ] {
+            assert_eq!(starts(line, Some(Path::new(directory)), &container), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn unit_starts_at_boot_if_a_chain_of_units_leads_to_it() {
+        let other = |name: &&str| {
+            Settings::parse_properties(match *name {
+                "multi-user.target" => "UnitFileState=static\nRequiredBy=graphical.target",
+                "graphical.target" => "Names=graphical.target default.target",
+                "am.socket" => "UnitFileState=enabled",
+                _ => "UnitFileState=disabled\nWantedBy=idle.service",
+            })
+        };
+        for (properties, expected) in [
+            ("UnitFileState=enabled", true),
+            ("UnitFileState=generated\nWantedBy=multi-user.target", true),
+            ("UnitFileState=disabled\nTriggeredBy=am.socket", true),
+            ("UnitFileState=disabled", false),
+            ("UnitFileState=static\nRequiredBy=idle.service", false),
+            ("UnitFileState=enabled-runtime\nWantedBy=multi-user.target", false),
+        ] {
+            let unit = Settings::parse_properties(properties);
+            let starts = starts_at_boot(&unit, &|names| names.iter().map(other).collect());
+            assert_eq!(starts, expected, "{properties}");
+        }
+    }
+}
