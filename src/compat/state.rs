@@ -63,7 +63,7 @@ impl From<Cluster> for ClusterState {
     fn from(cluster: Cluster) -> Self {
         let symptoms = |it: &Machine| Some((it.public_key.clone(), it.report.as_ref()?.symptoms()));
         let symptoms = cluster.machines.iter().filter_map(symptoms).collect();
-        Self { symptoms, cluster, outside: Vec::new(), clock_offsets: Default::default() }
+        Self { symptoms, cluster, outside: None, clock_offsets: Default::default() }
     }
 }
 

@@ -125,9 +125,10 @@ pub(crate) struct ClusterState {
     pub(crate) cluster: Cluster,
     /// The symptoms that each machine has reported, by that machine's public key.
     pub(crate) symptoms: BTreeMap<String, Symptoms>,
-    /// The other machines that report an Alertmanager outside the overlay, for the log.
-    #[serde(skip)]
-    pub(crate) outside: Vec<String>,
+    /// The other machines that report a gossip port outside the overlay; `None` from a daemon
+    /// before 0.16.
+    #[serde(default)]
+    pub(crate) outside: Option<Vec<String>>,
     /// The seconds by which another machine's clock is ahead of ours, by its public key.
     #[serde(default)]
     pub(crate) clock_offsets: BTreeMap<String, f64>,

@@ -276,7 +276,7 @@ impl Monitor {
         let place = if config.is_strict() { "outside the overlay" } else { "in plaintext" };
         let fix = how_to_move(deployment);
         tokio::spawn(async move {
-            if let Ok(ClusterState { outside, .. }) = query.await
+            if let Ok(ClusterState { outside: Some(outside), .. }) = query.await
                 && let Some(next) = outside.first()
             {
                 info!("still {place}: {}; on {next}, {fix}", text::list(&outside));
@@ -374,8 +374,12 @@ impl Monitor {
                 }
             }
 
-            let cluster =
-                ClusterState { cluster: Cluster { machines }, symptoms, outside, clock_offsets };
+            let cluster = ClusterState {
+                cluster: Cluster { machines },
+                symptoms,
+                outside: Some(outside),
+                clock_offsets,
+            };
             let expires = Clock::now() + cache_time(&cluster);
             *cache = Some(CachedCluster { cluster: cluster.clone(), expires });
             Ok(cluster)
