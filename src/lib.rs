@@ -19,8 +19,8 @@
 //! - `main.rs`, [`cli`]: the commands, each with its arguments, help and output. A command reaches
 //!   the daemon only through the control socket and the state directory. It never relies on the
 //!   daemon's internals, because the daemon may be another version.
-//! - [`doctor`]: gathers facts about the host, the peers and Alertmanager, and checks them. It
-//!   never changes anything, and never knows how its findings are printed.
+//! - [`doctor`]: observes the host, the peers and Alertmanager, and then judges them without I/O.
+//!   It never changes anything, and never knows how its findings are printed.
 //! - [`process`]: the parent, the worker, the resolver, the supervisor of `run`, and hushwire's own
 //!   systemd unit. The parent never reads a key, or any input from a peer or a client. The worker
 //!   never has a capability. The resolver has neither keys nor capabilities.

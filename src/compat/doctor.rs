@@ -67,7 +67,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         last_good_path: facts.kept.clone(),
         deployment: Deployment::Unknown,
     };
-    check(&current, None).into_iter().map(|entry| entry.finding).collect()
+    check(&current, None).entries.into_iter().map(|entry| entry.finding).collect()
 }
 
 /// Returns an error of the same kind and text. An I/O error cannot be cloned.

@@ -1,4 +1,4 @@
-//! The result of one check as it is printed, and its form in `hushwire doctor --json`.
+//! The results as they are printed, and the form of a check in `hushwire doctor --json`.
 
 use serde::Serialize;
 
@@ -23,6 +23,28 @@ impl Verdict {
             Self::Warning(cause) | Self::Failed(cause) => Some(cause),
             Self::Passed | Self::Skipped | Self::Note => None,
         }
+    }
+}
+
+/// All that `doctor` has found.
+pub(crate) struct Report {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) summary: Summary,
+}
+
+/// The answers to the three questions that `doctor` exists for.
+pub(crate) struct Summary {
+    /// Begins with `yes`, `no` or `unknown`.
+    pub(crate) encrypted: String,
+    pub(crate) members: String,
+    pub(crate) next_start: String,
+}
+
+impl Summary {
+    /// Returns the summary of a run that could check nothing.
+    pub(crate) fn unknown(reason: &str) -> Self {
+        let answer = format!("unknown; {reason}");
+        Self { encrypted: answer.clone(), members: answer.clone(), next_start: answer }
     }
 }
 

@@ -1,8 +1,8 @@
-//! The checks of `hushwire doctor`, which finds out why gossip fails. They change nothing, and take
-//! a few seconds.
+//! The checks of `hushwire doctor`, which answer whether gossip is encrypted, whether all members
+//! are there, and whether this one will start again. They change nothing, and take a few seconds.
 //!
 //! ```text
-//!   machine ──> observe ──> facts ──> judge ──> findings
+//!   machine ──> observe ──> facts ──> judge ──> findings, summary
 //! ```
 //!
 //! [`observe`] reads the machine, [`facts`] holds what it has seen as plain data, and [`judge`]
@@ -21,7 +21,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-pub(crate) use finding::{Entry, Verdict};
+pub(crate) use finding::{Entry, Report, Summary, Verdict};
 pub use finding::{Finding, Outcome};
 pub(crate) use judge::host::sysctl_fix;
 pub(crate) use judge::launcher::GENERAL_FIX as GENERAL_LAUNCHER_FIX;
@@ -64,7 +64,7 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 ///
 /// # Errors
 /// This user may not query the running hushwire.
-pub(crate) fn run(sources: &Sources<'_>) -> Result<Vec<Entry>, ClientError> {
+pub(crate) fn run(sources: &Sources<'_>) -> Result<Report, ClientError> {
     let _limit = TimeLimit::start(PROGRAM_TIMEOUT);
     let pass = || sources.gather().map(|(facts, keys)| check(&facts, keys.as_ref()));
     let first = pass()?;
@@ -80,7 +80,7 @@ pub(crate) fn run(sources: &Sources<'_>) -> Result<Vec<Entry>, ClientError> {
 }
 
 /// Observes and judges once. `keys` are those in the files of `facts.config`.
-pub(crate) fn check(facts: &facts::Facts, keys: Option<&Keys>) -> Vec<Entry> {
+pub(crate) fn check(facts: &facts::Facts, keys: Option<&Keys>) -> Report {
     judge::judge(facts, &observe::observe(facts, keys))
 }
 
@@ -107,8 +107,8 @@ pub(crate) fn describe_run_container(config: &Path) -> Option<String> {
     Some(format!("{}; {}", judge::host::RUNS_IN_CONTAINER, judge::host::exec_fix(&container)))
 }
 
-fn failures(entries: &[Entry]) -> Vec<Cause> {
-    let failed = entries.iter().filter(|entry| entry.finding.result == Outcome::Failed);
+fn failures(report: &Report) -> Vec<Cause> {
+    let failed = report.entries.iter().filter(|entry| entry.finding.result == Outcome::Failed);
     failed.filter_map(|entry| entry.verdict.cause()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! `hushwire doctor`: prints each check with its result, and the fix for each failure.
+//! `hushwire doctor`: prints each check with its result, the fix for each failure, and a summary.
 
 use std::io::Write;
 use std::ops::Not;
@@ -10,7 +10,7 @@ use super::{Environment, Failure, check, interface_name, load, outages, start_co
 use crate::cli::Running;
 use crate::config;
 use crate::deployment::Deployment;
-use crate::doctor::{self, Entry, Finding, Outcome, Sources, Verdict};
+use crate::doctor::{self, Entry, Finding, Outcome, Report, Sources, Summary, Verdict};
 use crate::text::wrap;
 
 /// Diagnose why gossip fails, and suggest a fix
@@ -18,8 +18,9 @@ use crate::text::wrap;
 /// Checks this machine, the tunnel to each peer, and the Alertmanager here, and
 /// queries the other machines for their view. Prints a line for each check, and
 /// under each failure the fix and the paragraph of the manual that explains it. The
-/// heading names the machine to fix. Changes nothing, and takes a few seconds.
-/// Some checks need root.
+/// heading names the machine to fix. A summary then says whether gossip is
+/// encrypted, whether all members are there, and whether this one will start again.
+/// Changes nothing, and takes a few seconds. Some checks need root.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
@@ -65,10 +66,19 @@ pub(super) fn run(
         );
     }
 
+    // Without a single check, there is still a summary.
+    let mut give_up = |reason: &str, failure: Failure| {
+        if !arguments.json {
+            out.write_all(render_summary(&Summary::unknown(reason)).as_bytes())?;
+            out.flush()?;
+        }
+        Err(failure)
+    };
+
     let path = arguments.running.file.path();
     if let Some(hung) = doctor::hung_path(path, environment.state_directory.as_deref()) {
-        let hung = hung.display();
-        return Err(Failure::failed(format_args!("the file system of {hung} does not respond")));
+        let message = format!("the file system of {} does not respond", hung.display());
+        return give_up("hushwire's files cannot be read", Failure::failed(message));
     }
 
     // Do not fail on an unreadable file here: one of the checks reports it.
@@ -82,11 +92,14 @@ pub(super) fn run(
         load: &|path| check::load(path, environment, deployment),
         parse: &|text, path| load::parse(text, path, environment, deployment),
     };
-    let entries = doctor::run(&sources).map_err(Failure::failed)?;
+    let Report { entries, summary } = match doctor::run(&sources) {
+        Ok(report) => report,
+        Err(denied) => return give_up("run this as root", Failure::failed(denied)),
+    };
 
     let text = match arguments.json {
         true => to_json(&entries).map_err(Failure::failed)? + "\n",
-        false => render(&entries),
+        false => render(&entries) + "\n" + &render_summary(&summary),
     };
     out.write_all(text.as_bytes())?;
     out.flush()?;
@@ -143,6 +156,21 @@ fn render(entries: &[Entry]) -> String {
         if let Some(paragraph) = finding.manual {
             text += &format!("      see hushwire(8), \"{paragraph}\"\n");
         }
+    }
+    text
+}
+
+fn render_summary(summary: &Summary) -> String {
+    let mut text = "Summary\n".to_owned();
+    for (label, answer) in [
+        ("encrypted:", summary.encrypted.as_str()),
+        ("members:", &summary.members),
+        ("next start:", &summary.next_start),
+        ("not checked:", "Prometheus and the receivers; send a test alert"),
+    ] {
+        let start = format!("  {label:<13}");
+        let indent = start.len();
+        text += &wrap::words(start, indent, answer);
     }
     text
 }
@@ -212,6 +240,26 @@ machine2
 alertmanager-10.monitoring.example.org and
   alertmanager-20.monitoring.example.org
   ✓ they reach each other
+"
+        );
+    }
+
+    #[test]
+    fn summary_has_four_labels_and_wraps_its_answers() {
+        let summary = Summary {
+            encrypted: "yes, and `strict` blocks plaintext".into(),
+            members: "1 of 3; alertmanager-west-0 and alertmanager-west-1 are missing, so alerts can page twice".into(),
+            next_start: "no risk found".into(),
+        };
+        assert_eq!(
+            render_summary(&summary),
+            "\
+Summary
+  encrypted:   yes, and `strict` blocks plaintext
+  members:     1 of 3; alertmanager-west-0 and alertmanager-west-1 are missing,
+               so alerts can page twice
+  next start:  no risk found
+  not checked: Prometheus and the receivers; send a test alert
 "
         );
     }

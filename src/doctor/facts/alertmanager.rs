@@ -30,6 +30,16 @@ pub(crate) struct Alertmanager {
     pub(crate) strict: Strict,
     /// The IDs of the containers that gossip without the launcher, while none has the interface.
     pub(crate) other_containers: Vec<String>,
+    /// This machine's Alertmanager, if `member` has no member list.
+    pub(crate) elsewhere: Option<Elsewhere>,
+}
+
+/// An Alertmanager that only the summary covers: it is not on the overlay, or hushwire is stopped.
+pub(crate) struct Elsewhere {
+    /// The address of its gossip port; `None` if that is closed.
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) has_tls: bool,
+    pub(crate) listed: Option<Alive>,
 }
 
 /// What the launcher has done instead of starting Alertmanager on the overlay.
@@ -82,6 +92,8 @@ pub(crate) struct OpenPort {
     pub(crate) address: SocketAddr,
     /// The name of its process, if that is visible.
     pub(crate) program: Option<String>,
+    /// True if that process is a proxy, such as HAProxy.
+    pub(crate) is_proxy: bool,
     /// True if no interface has its address any more.
     pub(crate) is_outdated: bool,
     /// True for an Alertmanager whose gossip `strict` blocks.

@@ -62,6 +62,18 @@ impl ClusterView {
         probe.has_passed() && self.diagnoses_of(&probe.peer).next().is_none()
     }
 
+    /// Returns true if gossip is being lost between this machine and a peer. A faulty spare endpoint
+    /// loses none yet.
+    pub(crate) fn is_gossip_failing(&self, probe: &PeerProbe) -> bool {
+        let is_lost = match &probe.tunnel {
+            Tunnel::Up { traffic, .. } => {
+                traffic.as_ref().is_some_and(|sent| sent.has_loss() || sent.drops_large())
+            }
+            _ => true,
+        };
+        is_lost || self.diagnoses_of(&probe.peer).next().is_some()
+    }
+
     /// Returns true if a peer is silent for no known reason, and no third machine reports that it
     /// cannot hear the peer either.
     pub(crate) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {

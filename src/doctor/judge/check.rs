@@ -45,6 +45,8 @@ pub(super) struct Check {
     pub(super) verdict: Verdict,
     pub(super) message: String,
     fix: Fix,
+    /// What the summary says of it, if it can keep the member down or lose its silences.
+    pub(super) risk: Option<String>,
 }
 
 /// What to do about a check. A deployment may replace the steps, and nothing else: whatever was
@@ -70,6 +72,7 @@ impl Check {
             verdict: Verdict::Passed,
             message: message.into(),
             fix: Fix::default(),
+            risk: None,
         }
     }
 
@@ -143,6 +146,11 @@ impl Check {
     pub(super) fn with_footnote(mut self, line: Option<String>) -> Self {
         self.fix.footnotes.extend(line);
         self
+    }
+
+    /// Marks the check as a risk for the member's next start.
+    pub(super) fn with_risk(self, clause: impl Into<String>) -> Self {
+        Self { risk: Some(clause.into()), ..self }
     }
 
     pub(super) fn about(self, subject: Subject) -> Self {

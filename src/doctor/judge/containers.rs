@@ -20,6 +20,8 @@ use crate::doctor::facts::{Facts, Observations};
 use crate::health::warning::{Kind, ROOTLESS_ADVICE};
 use crate::text::shell;
 
+const DOCKER_HANGS: &str = "a --volumes-from can hang Docker";
+
 /// Returns the mistake that keeps the member off the overlay, or the risks of a working member.
 pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
     let containers = &seen.containers;
@@ -40,7 +42,9 @@ pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
     for name in &containers.stored_self_references {
         let fix = format!("if Docker's log ends with \"Loading containers: start\", see {GUIDE}");
         let message = BadReference::Itself.describe(name);
-        checks.push(Check::failed_here(Cause::VolumesFrom, &message).with_fix(fix));
+        checks.push(
+            Check::failed_here(Cause::VolumesFrom, &message).with_fix(fix).with_risk(DOCKER_HANGS),
+        );
     }
     if let Some(error) = &containers.error {
         checks.push(Check::skipped(format!("containers not checked: {error}")));
@@ -279,7 +283,11 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
     }
     if let Some(storage) = &member.ephemeral_storage {
         let problem = format!("loses its storage, {}, when it is replaced", shell::quote(storage));
-        risks.push(warning(&problem).with_fix("mount a named volume there"));
+        risks.push(
+            warning(&problem)
+                .with_fix("mount a named volume there")
+                .with_risk("its silences are not in a persistent volume"),
+        );
     } else if let Some(volume) = &member.anonymous_volume {
         let problem = "has its storage in an anonymous volume, which a new container may not get";
         risks.push(note(problem).with_fix(format!("mount that volume by its name, {volume}")));
@@ -296,13 +304,14 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
             format!("--stop-timeout {STOP_TIMEOUT}")
         };
         let problem = "may be killed at a stop before it has saved its silences";
-        risks.push(note(problem).with_fix(add_line(details, &line, "service")));
+        let check = note(problem).with_fix(add_line(details, &line, "service"));
+        risks.push(check.with_risk("a short stop timeout can lose its silences"));
     }
     if config.interface.netns.is_some() && member.launcher.is_some() && !member.waits {
         let problem =
             "waits only 2 s for its interface, so at a boot it may start alone and page twice";
         let fix = "add --wait=30 after `hushwire exec`, and deploy it again";
-        risks.push(warning(problem).with_fix(fix));
+        risks.push(warning(problem).with_fix(fix).with_risk("without --wait, it may start alone"));
     }
     risks
 }
@@ -319,13 +328,15 @@ fn bad_reference(VolumesFrom { name, reference, replacement }: &VolumesFrom) -> 
     let failure = Check::failed_here(Cause::VolumesFrom, &reference.describe(name))
         .with_fix(format!("{fix}\nThe steps are under {GUIDE}"));
     match reference {
-        BadReference::Itself => failure,
+        BadReference::Itself => failure.with_risk(DOCKER_HANGS),
         BadReference::Deleted => failure.into_warning(),
     }
 }
 
 fn mistake(message: &str, fix: impl Into<String>) -> Check {
-    Check::failed_here(Cause::ContainerSetup, message).with_fix(fix)
+    Check::failed_here(Cause::ContainerSetup, message)
+        .with_fix(fix)
+        .with_risk("its container is not set up correctly")
 }
 
 /// Returns the fix for a missing line. `section` is where a Compose file has it.

@@ -29,7 +29,8 @@ pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
 
 fn storage(Storage { path, access }: &Storage) -> Check {
     let path = path.to_string_lossy().escape_debug().to_string();
-    let failure = Check::failed_here(Cause::UnwritableStorage, &path);
+    let failure = Check::failed_here(Cause::UnwritableStorage, &path)
+        .with_risk("it cannot save its silences");
     match access {
         Access::Writable => Check::passed(format!(
             "it can write its storage, {path} (permissions only; free space is not checked)"

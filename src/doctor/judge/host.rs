@@ -92,8 +92,10 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
     if let Some(loaded) = &status.configuration {
         checks.push(file(facts, loaded, host));
         checks.extend(conflicts(facts, status));
-        checks
-            .extend(host.disabled_unit.iter().map(|unit| Check::warning(Cause::NotEnabled, unit)));
+        if let Some(unit) = &host.disabled_unit {
+            let risk = "hushwire is not enabled, so after a reboot it pages on its own";
+            checks.push(Check::warning(Cause::NotEnabled, unit).with_risk(risk));
+        }
         checks.extend(
             loaded.unsaved.iter().map(|reason| Check::failed_here(Cause::NoFallback, reason)),
         );

@@ -23,6 +23,7 @@ mod precedence;
 mod scene;
 mod startup;
 mod strays;
+mod summary;
 pub(super) mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -30,13 +31,15 @@ mod timers;
 
 use super::facts::cluster_view::ClusterView;
 use super::facts::{Daemon, Facts, Observations};
-use super::finding::Entry;
+use super::finding::Report;
 use check::{Check, Subject};
 
-/// Returns the findings, in the order in which they are printed.
-pub(super) fn judge(facts: &Facts, seen: &Observations) -> Vec<Entry> {
+/// Returns the findings, in the order in which they are printed, and their summary.
+pub(super) fn judge(facts: &Facts, seen: &Observations) -> Report {
     let checks = precedence::apply(all_checks(facts, seen), facts);
-    checks.into_iter().map(|check| check.into_entry(&facts.deployment)).collect()
+    let summary = summary::summarize(facts, seen, &checks);
+    let entries = checks.into_iter().map(|check| check.into_entry(&facts.deployment));
+    Report { entries: entries.collect(), summary }
 }
 
 /// Applies every rule, whether or not another failure explains its result.

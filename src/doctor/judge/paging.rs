@@ -72,7 +72,8 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
         checks.push(Check::passed(describe_checked(member, listening.age)));
     }
     if api.metrics.as_ref().is_ok_and(|metrics| metrics.has_refused_reload) {
-        checks.push(Check::warning(Cause::RefusedConfiguration, ""));
+        let warning = Check::warning(Cause::RefusedConfiguration, "");
+        checks.push(warning.with_risk("it will not start with the configuration that it refused"));
     }
     checks.push(Check::passed(format!("version {}", api.version)));
     checks

@@ -21,7 +21,7 @@ use crate::doctor::facts::startup::{Boot, Startup, Unit};
 use crate::doctor::facts::supervisor::Supervisor;
 use crate::doctor::facts::tunnels::{PING_COUNT, PeerProbe, Replies, Traffic, Tunnel};
 use crate::doctor::facts::{Daemon, Facts, Observations};
-use crate::doctor::finding::{Entry, Verdict};
+use crate::doctor::finding::{self, Entry, Summary, Verdict};
 use crate::health::cluster::{self, GossipPort, Report};
 use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::{ConfigurationStatus, PeerStatus, Status};
@@ -111,7 +111,8 @@ impl Scene {
     }
 
     pub(super) fn judge(&self) -> Findings {
-        Findings(super::judge(&self.facts, &self.seen))
+        let finding::Report { entries, summary } = super::judge(&self.facts, &self.seen);
+        Findings { entries, summary }
     }
 
     /// Stops hushwire.
@@ -167,6 +168,7 @@ impl Scene {
         ports.push(OpenPort {
             address: address(at),
             program: Some(program.into()),
+            is_proxy: false,
             is_outdated: false,
             is_cut_off: false,
         });
@@ -374,7 +376,11 @@ fn reports() -> ClusterState {
         machine.name = Some(format!("machine{number}"));
         machine.report.as_mut().unwrap().version = env!("CARGO_PKG_VERSION").into();
     }
-    ClusterState { clock_offsets: [(KEYS[1].into(), 0.0)].into(), ..cluster.into() }
+    ClusterState {
+        outside: Some(Vec::new()),
+        clock_offsets: [(KEYS[1].into(), 0.0)].into(),
+        ..cluster.into()
+    }
 }
 
 fn member() -> Member {
@@ -410,7 +416,10 @@ fn member() -> Member {
 }
 
 /// The result of judging a scene. Each assertion returns it, so that another can follow.
-pub(super) struct Findings(pub(super) Vec<Entry>);
+pub(super) struct Findings {
+    pub(super) entries: Vec<Entry>,
+    pub(super) summary: Summary,
+}
 
 impl Findings {
     /// Returns every message and fix.
@@ -419,13 +428,13 @@ impl Findings {
             let fix = finding.cure.as_deref().unwrap_or_default();
             format!("{}: {}\n{fix}\n({verdict:?})\n", finding.about, finding.found)
         };
-        self.0.iter().map(line).collect()
+        self.entries.iter().map(line).collect()
     }
 
     /// Asserts that these are all the checks that have not passed.
     #[track_caller]
     pub(super) fn are(self, expected: &[Verdict]) -> Self {
-        let verdicts = self.0.iter().map(|entry| entry.verdict);
+        let verdicts = self.entries.iter().map(|entry| entry.verdict);
         let others: Vec<_> = verdicts.filter(|verdict| *verdict != Verdict::Passed).collect();
         assert_eq!(others, expected, "{}", self.text());
         self

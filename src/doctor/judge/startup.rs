@@ -28,7 +28,8 @@ fn disabled_unit(unit: &Unit) -> Option<Check> {
              Unless that is a Quadlet, also run `systemctl enable {name}`"
         ),
     };
-    Some(Check::warning(Cause::MemberNotEnabled, &name).with_fix(fix))
+    let risk = format!("{name} is not enabled, so it stays down after a reboot");
+    Some(Check::warning(Cause::MemberNotEnabled, &name).with_fix(fix).with_risk(risk))
 }
 
 /// Checks a container that only its engine would start again.
@@ -68,6 +69,7 @@ fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     Some(if is_compose {
         Check::warning(Cause::NotRestarted, &message)
             .with_fix(format!("set this for its service in the Compose file, {deploy}"))
+            .with_risk(format!("its container can stay down after {event}"))
     } else {
         // A script or a tool that we cannot see may restart it.
         Check::note(message).with_fix(format!(

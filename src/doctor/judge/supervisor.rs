@@ -28,7 +28,11 @@ pub(super) fn checks(facts: &Facts, supervisor: &Supervisor) -> Vec<Check> {
     if supervisor.cannot_signal {
         let problem = "no signal reaches it without CAP_KILL, so a stop cannot save its silences";
         let fix = "add KILL to the container's capabilities, and deploy it again";
-        checks.push(Check::warning(Cause::ContainerSetup, problem).with_fix(fix));
+        checks.push(
+            Check::warning(Cause::ContainerSetup, problem)
+                .with_fix(fix)
+                .with_risk("a stop cannot save its silences"),
+        );
     }
     checks
 }

@@ -123,7 +123,7 @@ fn every_deployment_keeps_each_finding() {
             let findings =
                 evidence.iter().fold(scene.judge(), |findings, words| findings.says(words));
             assert!(
-                findings.0.iter().map(claim).eq(on_host.0.iter().map(claim)),
+                findings.entries.iter().map(claim).eq(on_host.entries.iter().map(claim)),
                 "{}",
                 findings.text()
             );

@@ -12,6 +12,7 @@ use ipnet::IpNet;
 use super::host::is_driver;
 use super::{files, sockets, starter, strays};
 use crate::alertmanager::container::LAUNCHER;
+use crate::alertmanager::flags::Flags;
 use crate::alertmanager::install::attach;
 use crate::alertmanager::install::port_holder::{self, PortHolder};
 use crate::alertmanager::launch::{leave_opt_out, timers};
@@ -29,8 +30,8 @@ use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_label;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{
-    Alertmanager, Api, Files, Launch, Listening, Member, Metrics, OpenPort, Starter, State,
-    TimerSource, Timers,
+    Alertmanager, Api, Elsewhere, Files, Launch, Listening, Member, Metrics, OpenPort, Starter,
+    State, TimerSource, Timers,
 };
 use crate::doctor::judge::launcher;
 use crate::health::status::{InterfaceStatus, Status};
@@ -96,6 +97,31 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
         LaunchMode::Migrating(step) => Some(Launch::Migrating(step)),
         LaunchMode::Overlay | LaunchMode::Unchanged => None,
     })
+}
+
+/// Queries the member wherever it gossips. `process` is the member's, if that is visible.
+pub(super) fn elsewhere(
+    facts: &Facts,
+    config: &Config,
+    process: Option<Process>,
+) -> Option<Elsewhere> {
+    let query = |observed: Observed| {
+        let flags = observed.flags.clone().or_else(|| observed.api.as_ref().ok()?.flags());
+        let listed = observed.members(&flags.as_ref().map(Flags::label).unwrap_or_default());
+        let has_tls =
+            flags.as_ref().is_some_and(Flags::has_tls) || matches!(listed, Err(Error::Tls));
+        let address = observed.gossip.or_else(|| flags?.listen_address());
+        Elsewhere { address, has_tls, listed: listed.ok() }
+    };
+    match process {
+        Some(process) => process.in_its_netns(|| query(Observed::of(process))),
+        // The member shares this container's network, and its process is hidden.
+        None if !facts.deployment.is_host() => {
+            let observed = Observed::at(&config.own_addresses(), config.gossip_port());
+            (observed.gossip.is_some() || observed.api.is_ok()).then(|| query(observed))
+        }
+        None => None,
+    }
 }
 
 /// Returns the containers that gossip without the launcher, while none has the interface.
@@ -209,6 +235,7 @@ impl<'a> Inspector<'a> {
         let open_port = |socket: &Listener| OpenPort {
             address: socket.address,
             program: socket.process.map(|process| process.name()),
+            is_proxy: socket.process.is_some_and(live_cluster::is_proxy),
             is_outdated: outdated.contains(&socket.address),
             is_cut_off: socket.process.is_some_and(|process| {
                 process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)

@@ -25,7 +25,7 @@ mod underlay;
 
 use std::thread;
 
-use super::facts::alertmanager::{Alertmanager, State};
+use super::facts::alertmanager::{Alertmanager, Member, State};
 use super::facts::cluster_view::ClusterView;
 use super::facts::tunnels::Tunnels;
 use super::facts::{Daemon, Facts, Observations};
@@ -100,13 +100,21 @@ fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> Observat
     seen
 }
 
-/// Inspects what starts the member. `process` is the member's, if that listens on the overlay.
+/// Finds the member wherever it gossips, and what starts it. `process` is the member's, if that
+/// listens on the overlay.
 fn inspect_process(facts: &Facts, process: Option<Process>, seen: &mut Observations) {
     let Some(config) = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)
     else {
         return;
     };
     let process = process.or_else(|| live_cluster::member(config));
+    let is_unqueried = |member: &Member| {
+        member.listed.is_none() && matches!(member.state, State::Absent(_) | State::PortHeld { .. })
+    };
+    if seen.alertmanager.member.as_ref().is_none_or(is_unqueried) {
+        seen.alertmanager.elsewhere = alertmanager::elsewhere(facts, config, process);
+    }
+
     // A sidecar sees neither systemd nor Docker.
     if let Some(process) = process.filter(|_| !facts.deployment.is_sidecar()) {
         seen.startup = startup::inspect(config, process);

@@ -1,0 +1,82 @@
+//! Answers the three questions that `doctor` exists for: is gossip encrypted, are all members
+//! there, and will this one start again?
+//!
+//! An answer claims only what was observed. It never has the marks of the checks, which guides and
+//! scripts count.
+
+mod encrypted;
+mod members;
+mod next_start;
+
+use std::net::SocketAddr;
+
+use super::check::Check;
+use crate::alertmanager::memberlist::Alive;
+use crate::doctor::facts::alertmanager::{Alertmanager, State};
+use crate::doctor::facts::{Facts, Observations};
+use crate::doctor::finding::Summary;
+
+pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) -> Summary {
+    if seen.host.run_container.is_some() {
+        return Summary::unknown("run this in the container");
+    }
+    let Some(config) = &facts.config else {
+        return Summary::unknown("there is no valid configuration");
+    };
+
+    let local = match config.interface.has_alertmanager {
+        true => Local::find(facts, seen),
+        false => Err("this machine has no Alertmanager"),
+    };
+    Summary {
+        encrypted: encrypted::answer(facts, config, seen, &local),
+        members: members::answer(facts, config, seen, &local),
+        next_start: match config.interface.has_alertmanager {
+            true => next_start::answer(seen, checks),
+            false => next_start::without_member(checks),
+        },
+    }
+}
+
+/// This machine's Alertmanager, on the overlay or not.
+struct Local<'a> {
+    /// The address of its gossip port; `None` if that is closed.
+    address: Option<SocketAddr>,
+    has_tls: bool,
+    listed: Result<&'a Alive, &'static str>,
+}
+
+impl<'a> Local<'a> {
+    /// Returns the reason if it was not found.
+    fn find(facts: &Facts, seen: &'a Observations) -> Result<Self, &'static str> {
+        let Alertmanager { member, elsewhere, not_entered, .. } = &seen.alertmanager;
+        let unreadable = "Alertmanager's member list cannot be read";
+        match (elsewhere, member) {
+            (Some(found), _) => Ok(Self {
+                address: found.address,
+                has_tls: found.has_tls,
+                listed: found.listed.as_ref().ok_or(unreadable),
+            }),
+            (None, Some(member)) if matches!(member.state, State::Hung) => {
+                Err("Alertmanager does not respond")
+            }
+            (None, Some(member)) if member.bound.is_some() || member.listed.is_some() => Ok(Self {
+                address: member
+                    .bound
+                    .or_else(|| member.flags.as_ref()?.listen_address())
+                    .or(member.advertised),
+                has_tls: member.has_tls(),
+                listed: member.listed.as_ref().ok_or(unreadable),
+            }),
+            _ => Err(not_entered.unwrap_or(match facts.status() {
+                _ if seen.host.is_unprivileged => "run this as root",
+                None => "hushwire is not running, and no Alertmanager was found",
+                Some(_) => "no Alertmanager is on the overlay",
+            })),
+        }
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.listed.into_iter().flatten().map(|(address, _)| *address)
+    }
+}

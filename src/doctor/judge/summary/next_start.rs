@@ -1,0 +1,188 @@
+//! Answers whether this member comes back, with its silences, after a crash or a reboot.
+
+use super::super::check::Check;
+use crate::doctor::facts::Observations;
+use crate::doctor::facts::alertmanager::{Access, Files, Member};
+use crate::doctor::facts::startup::Startup;
+use crate::text;
+
+pub(super) fn answer(seen: &Observations, checks: &[Check]) -> String {
+    let mut risks = risks(checks);
+    let mut unknown = Vec::new();
+    match restart(&seen.startup) {
+        Restart::Checked => {}
+        Restart::Never(unit) => risks.push(format!("{unit} does not restart it after a crash")),
+        Restart::Unknown => unknown.push("its restart policy"),
+    }
+
+    let listening = seen.alertmanager.member.as_ref().and_then(Member::listening);
+    let files = match &seen.supervisor {
+        Some(supervisor) => Some(&supervisor.files),
+        None => listening.map(|listening| &listening.files),
+    };
+    if files.is_some_and(|files| files.is_storage_hung) {
+        risks.push("its storage does not respond".to_owned());
+    } else if !files.is_some_and(is_storage_checked) {
+        unknown.push("its storage");
+    }
+
+    let has_metrics = listening
+        .is_some_and(|listening| listening.api.as_ref().is_ok_and(|api| api.metrics.is_ok()));
+    let may_differ =
+        |files: &Files| files.replaced_configuration.is_some() || files.is_configuration_hung;
+    if !has_metrics || files.is_some_and(may_differ) {
+        unknown.push("whether its configuration loads");
+    }
+
+    match (risks.join("; "), text::list(&unknown)) {
+        (risks, _) if risks.is_empty() && unknown.is_empty() => "no risk found".to_owned(),
+        (risks, _) if unknown.is_empty() => risks,
+        (risks, unknown) if risks.is_empty() => format!("no risk seen; unknown: {unknown}"),
+        (risks, unknown) => format!("{risks}; unknown: {unknown}"),
+    }
+}
+
+/// Answers for a machine that has only a tunnel.
+pub(super) fn without_member(checks: &[Check]) -> String {
+    let risks = risks(checks);
+    if risks.is_empty() { "this machine has no Alertmanager".to_owned() } else { risks.join("; ") }
+}
+
+fn risks(checks: &[Check]) -> Vec<String> {
+    let mut risks: Vec<_> = checks.iter().filter_map(|check| check.risk.clone()).collect();
+    risks.dedup();
+    risks
+}
+
+enum Restart<'a> {
+    /// Something restarts it, or a check says that nothing does.
+    Checked,
+    /// This unit leaves it down after a crash. That may be intended, so it has no check.
+    Never(&'a str),
+    Unknown,
+}
+
+fn restart(startup: &Startup) -> Restart<'_> {
+    let (unit, is_restarted_by_engine) = match startup {
+        Startup::Unknown => return Restart::Unknown,
+        Startup::Service(unit) => (unit, false),
+        Startup::Container(container) => match &container.unit {
+            Some(unit) => (unit, container.restarts()),
+            None if container.details.is_orchestrated() => return Restart::Checked,
+            // Only an optional unit of podman applies a restart policy at a boot.
+            None if container.is_podman => return Restart::Unknown,
+            None if container.details.service().is_some() => return Restart::Checked,
+            None if container.restarts() && container.starts_at_boot() => return Restart::Checked,
+            None => return Restart::Unknown,
+        },
+    };
+    match unit.restarts {
+        _ if is_restarted_by_engine => Restart::Checked,
+        Some(true) => Restart::Checked,
+        Some(false) => Restart::Never(&unit.name),
+        None => Restart::Unknown,
+    }
+}
+
+fn is_storage_checked(files: &Files) -> bool {
+    files.storage.as_ref().is_some_and(|storage| !matches!(storage.access, Access::Unknown))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::super::scene::{Scene, after, details, unit};
+    use super::*;
+    use crate::doctor::facts::alertmanager::Storage;
+    use crate::doctor::facts::startup::{Boot, OwnedContainer, Unit};
+
+    fn answer(change: impl FnOnce(&mut Scene)) -> String {
+        after(change).summary.next_start
+    }
+
+    fn in_container(scene: &mut Scene, changes: serde_json::Value, is_podman: bool) {
+        let container = OwnedContainer { details: details(changes), unit: None, is_podman };
+        scene.seen.startup = Startup::Container(Box::new(container));
+    }
+
+    #[test]
+    fn no_risk_is_found_only_if_everything_was_checked() {
+        assert_eq!(answer(|_| ()), "no risk found");
+        assert_eq!(answer(|scene| in_container(scene, json!({}), false)), "no risk found");
+
+        let cases: [(fn(&mut Scene), &str); 7] = [
+            (|scene| scene.seen.startup = Startup::Unknown, "its restart policy"),
+            (|scene| in_container(scene, json!({}), true), "its restart policy"),
+            (
+                |scene| {
+                    in_container(scene, json!({"Config": {"Labels": {}, "StopSignal": ""}}), false)
+                },
+                "its restart policy",
+            ),
+            (|scene| scene.listening().files.storage = None, "its storage"),
+            (|scene| scene.api().metrics = Err(String::new()), "whether its configuration loads"),
+            (
+                |scene| scene.listening().files.replaced_configuration = Some("a".into()),
+                "whether its configuration loads",
+            ),
+            (Scene::stop, "its restart policy, its storage and whether its configuration loads"),
+        ];
+        for (change, unknown) in cases {
+            assert_eq!(answer(change), format!("no risk seen; unknown: {unknown}"));
+        }
+    }
+
+    #[test]
+    fn each_risk_is_named() {
+        let cases: [(fn(&mut Scene), &str); 10] = [
+            (
+                |scene| scene.metrics().has_refused_reload = true,
+                "the configuration that it refused",
+            ),
+            (
+                |scene| scene.seen.startup = Startup::Service(unit(Boot::Disabled)),
+                "am.service is not enabled",
+            ),
+            (
+                |scene| {
+                    scene.seen.startup =
+                        Startup::Service(Unit { restarts: Some(false), ..unit(Boot::Starts) })
+                },
+                "am.service does not restart it",
+            ),
+            (
+                |scene| in_container(scene, json!({"Config": {"StopSignal": ""}}), false),
+                "stay down after a crash",
+            ),
+            (
+                |scene| scene.seen.host.disabled_unit = Some("hushwire".into()),
+                "hushwire is not enabled",
+            ),
+            (
+                |scene| {
+                    scene.listening().files.storage =
+                        Some(Storage { path: "a".into(), access: Access::DeniedToRoot })
+                },
+                "cannot save its silences",
+            ),
+            (
+                |scene| scene.listening().files.is_storage_hung = true,
+                "its storage does not respond",
+            ),
+            (
+                |scene| scene.container().ephemeral_storage = Some("a".into()),
+                "not in a persistent volume",
+            ),
+            (|scene| scene.container().stops_too_fast = true, "a short stop timeout"),
+            (
+                |scene| scene.supervisor().cannot_signal = true,
+                "a stop cannot save its silences; unknown: its storage",
+            ),
+        ];
+        for (change, risk) in cases {
+            let answer = answer(change);
+            assert!(answer.contains(risk) && !answer.contains("no risk"), "{answer}");
+        }
+    }
+}
