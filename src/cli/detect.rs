@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::getppid;
 
 use super::commands::{Command, interface_name};
-use super::{Running, environment};
+use super::{Running, variables};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::run_process::RunProcess;
 use crate::control::uapi::fetch_state_within;
@@ -18,7 +18,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Returns the deployment in which a command runs. `pod` is the Kubernetes pod of this process.
 pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deployment {
     let run = || Deployment::Run { in_container: platform::is_in_container() };
-    if matches!(command, Some(Command::Run(_))) || environment::variable(RUN_VARIABLE).is_some() {
+    if matches!(command, Some(Command::Run(_))) || variables::variable(RUN_VARIABLE).is_some() {
         run()
     } else if let Some(pod) = pod {
         Deployment::Pod(pod)

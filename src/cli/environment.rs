@@ -1,9 +1,9 @@
 //! Reads the environment variables that the commands get as arguments.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use super::commands::{DeviceEnvironment, Environment};
+use super::variables::{text, variable};
 use crate::config;
 use crate::deployment::Pod;
 use crate::process::ServiceEnvironment;
@@ -44,14 +44,4 @@ pub(super) fn pod() -> Option<Pod> {
 /// created it.
 fn key_copies() -> Option<PathBuf> {
     variable("HUSHWIRE_KEY_COPIES").map(PathBuf::from).filter(|copies| copies.exists())
-}
-
-pub(super) fn text(name: &str) -> Option<String> {
-    variable(name).map(|value| value.to_string_lossy().into_owned())
-}
-
-/// Returns the value of an environment variable. An empty value counts as unset.
-#[allow(clippy::disallowed_methods, reason = "this module reads the environment")]
-pub(super) fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty())
 }

@@ -10,7 +10,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use super::LogLevel;
-use super::environment::{text, variable};
+use super::variables::{text, variable};
 use crate::sys::{journal, log};
 
 /// Starts the log on standard error, at the level of the argument, else of `$LOG_LEVEL`, else

@@ -15,6 +15,7 @@ mod render;
 #[cfg(test)]
 mod tests;
 mod tunnel_environment;
+mod variables;
 
 use std::ffi::OsString;
 use std::io::Write;

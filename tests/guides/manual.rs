@@ -88,7 +88,7 @@ fn program_manual_is_complete() {
 }
 
 /// Returns the variables that any file of `src/` reads, by `std::env` or by the functions of
-/// `cli/environment.rs`.
+/// `cli/variables.rs`.
 fn environment_variables() -> BTreeSet<String> {
     let is_name = |word: &&str| {
         !word.is_empty() && word.bytes().all(|c| matches!(c, b'A'..=b'Z' | b'0'..=b'9' | b'_'))

@@ -1,13 +1,13 @@
 //! `hushwire doctor`: prints each check with its result, the fix for each failure, and a summary.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::ops::Not;
 
 use clap::Args;
 use serde::Serialize;
 
 use super::{Environment, Failure, check, interface_name, load, outages, start_command};
-use crate::cli::Running;
+use crate::cli::{Running, variables};
 use crate::config;
 use crate::deployment::Deployment;
 use crate::doctor::{self, Entry, Finding, Outcome, Report, Sources, Summary, Verdict};
@@ -99,7 +99,11 @@ pub(super) fn run(
 
     let text = match arguments.json {
         true => to_json(&entries).map_err(Failure::failed)? + "\n",
-        false => render(&entries) + "\n" + &render_summary(&summary),
+        false => {
+            render(&entries, variables::allow_colour(&io::stdout()))
+                + "\n"
+                + &render_summary(&summary)
+        }
     };
     out.write_all(text.as_bytes())?;
     out.flush()?;
@@ -123,12 +127,13 @@ fn to_json(entries: &[Entry]) -> serde_json::Result<String> {
         finding,
         warning: matches!(verdict, Verdict::Warning(_)),
     });
-    serde_json::to_string_pretty(&Vec::from_iter(marked))
+    serde_json::to_string_pretty(&marked.collect::<Vec<_>>())
 }
 
 /// Returns the findings as text, with a heading for each subject.
-fn render(entries: &[Entry]) -> String {
-    let (mut text, mut subject) = (String::new(), "");
+fn render(entries: &[Entry], is_coloured: bool) -> String {
+    let mut text = String::new();
+    let mut subject = "";
     for Entry { verdict, finding } in entries {
         if finding.about != subject {
             subject = &finding.about;
@@ -136,13 +141,19 @@ fn render(entries: &[Entry]) -> String {
             text += &wrap::words(String::new(), 2, subject);
         }
 
-        let mark = match verdict {
-            Verdict::Passed => "✓",
-            Verdict::Skipped | Verdict::Note => "-",
-            Verdict::Warning(_) => "!",
-            Verdict::Failed(_) => "✗",
+        // The numbers are ANSI's green, faint, yellow and red.
+        let (mark, colour) = match verdict {
+            Verdict::Passed => ("✓", 32),
+            Verdict::Skipped | Verdict::Note => ("-", 2),
+            Verdict::Warning(_) => ("!", 33),
+            Verdict::Failed(_) => ("✗", 31),
         };
-        text += &wrap::words(format!("  {mark} "), 4, &finding.found);
+        // Wrap first, because the escape sequences take no columns.
+        let lines = wrap::words(format!("  {mark} "), 4, &finding.found);
+        text += &match is_coloured {
+            true => lines.replacen(mark, &format!("\x1b[{colour}m{mark}\x1b[0m"), 1),
+            false => lines,
+        };
 
         if let Some(fix) = &finding.cure {
             for line in fix.lines() {
@@ -222,7 +233,7 @@ mod tests {
             ),
         ];
         assert_eq!(
-            render(&entries),
+            render(&entries, false),
             "\
 this machine
   ✓ hush0 is up with 10.99.0.1
