@@ -104,6 +104,7 @@ declare -rA ROOT_ONLY=(
   [start_by_hand_names_the_service_that_owns_its_directory]='a second user id'
   [gossip_passes_firewalld_with_the_zone_of_the_package]='a second user id, for D-Bus'
   [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'
+  [dead_file_server]='access to /dev/fuse'
   [precedes_a_deny_rule_of_ufw]='the rules in /etc/ufw, which only root can read'
   [opens_legacy_iptables]='the list of legacy tables, which only root can read'
   [daemon::disk::]='a loop device'

@@ -64,6 +64,30 @@ pub(crate) fn diagnosed(tunnel: &Tunnel<'_>, what: &str, expected: &[&str]) -> S
     }
 }
 
+/// Returns an answer in the summary of `hushwire doctor`, such as that for `encrypted:`.
+#[track_caller]
+pub(crate) fn answer(text: &str, label: &str) -> String {
+    let (_, summary) =
+        text.rsplit_once("Summary\n").unwrap_or_else(|| panic!("no summary: {text}"));
+    assert!(!summary.contains(['✓', '✗', '!']), "{summary}");
+    let unwrapped = summary.replace(&format!("\n{:15}", ""), " ");
+    let answer = unwrapped.lines().find_map(|line| line.trim_start().strip_prefix(label));
+    answer.unwrap_or_else(|| panic!("no {label} in {summary}")).trim().to_owned()
+}
+
+/// Waits until an answer in the summary has these words, and returns all of the output.
+#[track_caller]
+pub(crate) fn summarized(tunnel: &Tunnel<'_>, label: &str, words: &str) -> String {
+    let watch = Stopwatch::start();
+    loop {
+        let text = String::from_utf8_lossy(&tunnel.hushwire("doctor", &[]).stdout).into_owned();
+        if answer(&text, label).contains(words) {
+            return text;
+        }
+        assert!(!watch.is_over(seconds(60)), "{text}, expected {label} {words}");
+    }
+}
+
 /// Starts Alertmanager beside a tunnel.
 pub(crate) fn alertmanager<'lab>(
     lab: &'lab Lab,

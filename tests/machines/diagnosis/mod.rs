@@ -8,6 +8,7 @@
 //! - [`udp_gossip`]: a firewall that passes only TCP gossip
 //! - [`timers`]: flags that override the launcher's timers
 //! - [`stray`]: a member outside the overlay is detected
+//! - [`summary`]: its answers agree with a packet capture; [`deadlines`]: it always ends
 //! - [`history`]: `doctor --at` names earlier outages, also after a reboot
 //! - [`metrics`]: a Prometheus scrapes hushwire, and its alerts fire
 //! - [`queries`]: all machines show the same cluster
@@ -15,6 +16,7 @@
 mod agreement;
 mod clocks;
 mod cut;
+mod deadlines;
 mod doctor;
 mod evidence;
 mod history;
@@ -22,5 +24,6 @@ mod metrics;
 mod paging;
 mod queries;
 mod stray;
+mod summary;
 mod timers;
 mod udp_gossip;
