@@ -57,7 +57,6 @@ main() {
 
   step 'scaling from 2 to 3' scale_up
   step 'the replica is removed' scale_down
-  step 'a restart by hand' at east restart
 
   step 'the sites get the same routes, with a receiver for each' same_routes
   step 'each Prometheus sends to all members' send_to_all

@@ -55,7 +55,7 @@ install_chart() {
 roll_out() {
   guide block:kubernetes-update-stack "$@"
   reconciled
-  grep --quiet OnDelete "$site-values.yaml" || guide_part block:kubernetes-rollout 'rollout status'
+  guide_part block:kubernetes-rollout 'rollout status'
 }
 
 rolled_out() {

@@ -1,4 +1,4 @@
-# The operations page, on two sites: keys, replicas and restarts.
+# The operations page, on two sites: keys and replicas.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 key_rotation() {
@@ -56,17 +56,4 @@ scale_down() {
   k get secret hushwire --output json | jq --exit-status '.data | keys == ["0.private.key", "1.private.key"]'
   until_true everywhere status_has '.peers | length == 3'
   end_silences
-}
-
-# The pods have no persistent volume, so a silence survives only by gossip.
-restart() {
-  local before
-  before=$(pod_ids)
-  edit_spec 'updateStrategy: {type: OnDelete}, podMetadata: {annotations: {restarted: by-hand}}'
-  guide block:kubernetes-update-stack
-  guide_block block:kubernetes-restart | sed 's/--alert-resend/& 1/; s/NEW_TEXT/by-hand/' | run
-  k get pods --selector app=alertmanager --output json | jq --exit-status '.items | all(.metadata.annotations.restarted)'
-  if k get pods --output yaml | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
-  until_true everywhere sees 4
-  until_true everywhere has_silence
 }

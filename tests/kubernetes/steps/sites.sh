@@ -134,8 +134,6 @@ remove_site() {
 }
 
 uninstall_from_stack() {
-  # The step `restart` has turned rollouts off.
-  edit_spec 'updateStrategy: null'
   guide block:kubernetes-export
   guide block:kubernetes-remove-sidecars
   allow_plaintext

@@ -4,7 +4,6 @@ alertmanager:
     replicas: 1
     routePrefix: /
     podMetadata: {labels: {}}
-    updateStrategy: {type: RollingUpdate}
     storage: {}
     containers: []
     initContainers: []

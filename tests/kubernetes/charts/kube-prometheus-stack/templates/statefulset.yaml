@@ -62,7 +62,6 @@ spec:
       serviceName: alertmanager-operated
       replicas: {{ $spec.replicas }}
       podManagementPolicy: Parallel
-      updateStrategy: {{ toJson $spec.updateStrategy }}
       selector: {matchLabels: {app: alertmanager}}
       {{- with $spec.storage.volumeClaimTemplate }}
       volumeClaimTemplates: [{metadata: {name: db}, spec: {{ toJson .spec }}}]
