@@ -113,7 +113,9 @@ spare_stacks() {
   step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
   step "a pod without its key outlasts the operator's liveness probe" at spare pod_without_key
   on_nodes step 'that stack has never sent plaintext' at spare no_plaintext_so_far
-  step 'a stack with persistent volumes keeps its silence, in and out' at spare with_helm_3 persistent_volumes
+  step 'a stack with persistent volumes gets hushwire, and keeps its silence' at spare with_helm_3 persistent_volumes
+  step 'its last replica is removed, with its claim' at spare with_helm_3 replica_with_claim_is_removed
+  step 'its uninstall keeps the silence' at spare with_helm_3 uninstall_with_volumes
   step 'the migration by the commands of 0.9, in and out' at spare migration_of_0_9
   on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd
   on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd

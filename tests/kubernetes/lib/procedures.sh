@@ -126,6 +126,12 @@ end_silences() {
   until_true each has_silence_of_ours false
 }
 
+# lists_silence COUNT: expects that the guide's block shows $silence for this many members.
+lists_silence() {
+  guide block:kubernetes-list-silences >listed
+  [[ $(grep --count "^$silence " listed) == "$1" ]] || fail "not $1 members list $silence: $(<listed)"
+}
+
 # has_silence_of_ours POD true|false
 has_silence_of_ours() {
   api "$1" api/v2/silences | jq --exit-status "any(.status.state == \"active\" and .createdBy != \"test\") == $2"

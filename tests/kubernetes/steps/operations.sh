@@ -56,4 +56,7 @@ scale_down() {
   k get secret hushwire --output json | jq --exit-status '.data | keys == ["0.private.key", "1.private.key"]'
   until_true everywhere status_has '.peers | length == 3'
   end_silences
+  lists_silence 2
+  # These pods have no claim.
+  guide block:kubernetes-delete-claim
 }

@@ -41,17 +41,37 @@ pod_without_key() {
 }
 
 persistent_volumes() {
-  [[ $MODE != own ]] || create_volumes 3
+  [[ $MODE != own ]] || create_volumes 3 3
   edit values 'prometheus: {enabled: false}'
-  edit_spec "replicas: 2, $STORAGE"
+  edit_spec "replicas: 3, $STORAGE"
   install_stack
   add_shared_silence
-  guide block:kubernetes-keys
+  init_replicas 3
   copy_files
   guide block:kubernetes-install
   check_result
-  until_true each sees 2
+  until_true each sees 3
   until_true each has_silence
+}
+
+replica_with_claim_is_removed() {
+  edit_spec 'replicas: 2'
+  guide block:kubernetes-remove-replica
+  guide block:kubernetes-remove-replica-keys
+  until_true each sees 2
+  lists_silence 2
+  has_claims 0 1 2 || fail 'a claim is missing before the last step'
+  guide block:kubernetes-delete-claim
+  has_claims 0 1 || fail "the block has not deleted exactly the replica's claim"
+}
+
+# has_claims ORDINAL...: succeeds if these replicas have a claim, and no other does.
+has_claims() {
+  k get pvc --output json | jq --exit-status '[.items[] | select(.metadata.deletionTimestamp | not).metadata.name | split("-")[-1]] |
+    debug == $ARGS.positional' --args "$@"
+}
+
+uninstall_with_volumes() {
   [[ $MODE != own ]] || drain_needs_its_option
   guide block:kubernetes-remove-sidecars
   guide block:kubernetes-uninstall

@@ -7,7 +7,7 @@ one_replica_with_volume() {
   local number
   add_site west 1
   allow_plaintext
-  create_volumes 1
+  create_volumes 1 2
   edit values 'live: true'
   edit_spec "$STORAGE"
   install_stack
@@ -53,10 +53,10 @@ no_earlier_page_repeats() {
   clear_site
 }
 
-# create_volumes NODE: the test clusters have no storage class.
+# create_volumes NODE COUNT: the test clusters have no storage class.
 create_volumes() {
   local name
-  for name in first second; do
+  for name in $(seq "$2"); do
     on-node "$1" mkdir "/var/lib/$site-$name"
     k create --filename - <<END
 apiVersion: v1

@@ -26,7 +26,7 @@ readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093}, timeoutSeco
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
   - {name: config-out, mountPath: /etc/alertmanager/config_out, readOnly: true}
-  - {name: db, mountPath: /alertmanager}
+  - {name: {{ .name }}-db, mountPath: /alertmanager}
   {{- range .volumeMounts }}
   - {{ toJson . }}
   {{- end }}
@@ -64,7 +64,7 @@ spec:
       podManagementPolicy: Parallel
       selector: {matchLabels: {app: alertmanager}}
       {{- with $spec.storage.volumeClaimTemplate }}
-      volumeClaimTemplates: [{metadata: {name: db}, spec: {{ toJson .spec }}}]
+      volumeClaimTemplates: [{metadata: {name: {{ $name }}-db}, spec: {{ toJson .spec }}}]
       {{- end }}
       template:
         metadata:
@@ -80,7 +80,7 @@ spec:
           volumes:
             - {name: config-out, configMap: {name: {{ $name }}}}
             {{- if not $spec.storage }}
-            - {name: db, emptyDir: {}}
+            - {name: {{ $name }}-db, emptyDir: {}}
             {{- end }}
             {{- range $spec.volumes }}
             - {{ toJson . }}
