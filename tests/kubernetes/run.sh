@@ -113,6 +113,7 @@ spare_stacks() {
   step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
   step "a pod without its key outlasts the operator's liveness probe" at spare pod_without_key
   on_nodes step 'that stack has never sent plaintext' at spare no_plaintext_so_far
+  on_nodes step 'a stack whose API uses TLS exports and imports its silence' at spare api_with_tls
   step 'a stack with persistent volumes gets hushwire, and keeps its silence' at spare with_helm_3 persistent_volumes
   step 'its last replica is removed, with its claim' at spare with_helm_3 replica_with_claim_is_removed
   step 'its uninstall keeps the silence' at spare with_helm_3 uninstall_with_volumes

@@ -40,6 +40,35 @@ pod_without_key() {
   clear_site
 }
 
+# The certificate is not for 127.0.0.1. The pods have no volume, so only the import keeps the silence.
+api_with_tls() {
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=alertmanager-operated -keyout tls.key -out tls.crt
+  k create secret generic web --from-file tls.key --from-file tls.crt \
+    --from-literal 'config.yml=tls_server_config: {cert_file: tls.crt, key_file: tls.key}'
+  edit values 'prometheus: {enabled: false}'
+  edit_spec 'web: {tlsConfig: {keySecret: {name: web, key: tls.key}}}'
+  install_stack
+  fails 'amtool: error' guide block:kubernetes-export
+  guide block:kubernetes-amtool-tls
+  with_tls block:kubernetes-silence-sidecars
+  with_tls block:kubernetes-export
+  edit_spec 'replicas: 2'
+  guide block:kubernetes-keys
+  copy_files
+  guide block:kubernetes-install
+  check_result
+  guide block:kubernetes-amtool-tls
+  with_tls block:kubernetes-import
+  with_tls block:kubernetes-export
+  jq --exit-status 'map(.createdBy) == ["hushwire"]' silences.json || fail 'the silence is lost'
+  clear_site
+}
+
+# with_tls NAME: types a block, with the changes to amtool's options that the page demands.
+with_tls() {
+  guide_block "$1" | sed 's#--alertmanager.url=http:#--http.config.file=/alertmanager/amtool.yml --alertmanager.url=https:#' | run
+}
+
 persistent_volumes() {
   [[ $MODE != own ]] || create_volumes 3 3
   edit values 'prometheus: {enabled: false}'

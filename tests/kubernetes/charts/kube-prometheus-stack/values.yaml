@@ -5,6 +5,7 @@ alertmanager:
     routePrefix: /
     podMetadata: {labels: {}}
     storage: {}
+    web: {}
     containers: []
     initContainers: []
     volumes: []

@@ -4,6 +4,7 @@
 {{- $defaults := dict "name" $name "clusterLabel" (print .Release.Namespace "/" $resource) }}
 {{- define "generated" }}
 {{- $prefix := trimSuffix "/" .routePrefix }}
+{{- $scheme := empty .web | ternary "HTTP" "HTTPS" }}
 name: alertmanager
 image: prom/alertmanager:{{ .image.tag }}
 args:
@@ -12,6 +13,9 @@ args:
   - --cluster.listen-address={{ if or (gt (int .replicas) 1) .forceEnableClusterMode }}[$(POD_IP)]:9094{{ end }}
   - --web.listen-address=:9093
   - --web.route-prefix={{ .routePrefix }}
+  {{- if .web }}
+  - --web.config.file=/etc/alertmanager/web/config.yml
+  {{- end }}
   - --cluster.peer-name=$(POD_NAME)
   - --cluster.label={{ .clusterLabel }}
   {{- range until (int .replicas) }}
@@ -21,12 +25,15 @@ args:
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093}, timeoutSeconds: 3, failureThreshold: 10}
-readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
+livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093, scheme: {{ $scheme }}}, timeoutSeconds: 3, failureThreshold: 10}
+readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093, scheme: {{ $scheme }}}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
   - {name: config-out, mountPath: /etc/alertmanager/config_out, readOnly: true}
   - {name: {{ .name }}-db, mountPath: /alertmanager}
+  {{- if .web }}
+  - {name: web, mountPath: /etc/alertmanager/web, readOnly: true}
+  {{- end }}
   {{- range .volumeMounts }}
   - {{ toJson . }}
   {{- end }}
@@ -81,6 +88,10 @@ spec:
             - {name: config-out, configMap: {name: {{ $name }}}}
             {{- if not $spec.storage }}
             - {name: {{ $name }}-db, emptyDir: {}}
+            {{- end }}
+            {{- with $spec.web }}
+            # The operator generates config.yml. Here, the Secret has it beside the key.
+            - {name: web, secret: {secretName: {{ .tlsConfig.keySecret.name }}}}
             {{- end }}
             {{- range $spec.volumes }}
             - {{ toJson . }}
