@@ -7,8 +7,9 @@ services:
     image: prom/alertmanager
     # hushwire runs on the host, and puts its interface into the container with this name.
     container_name: alertmanager
-    # Docker treats a reload by `docker kill --signal HUP` as a manual stop. Only `always` starts the container at the next boot.
+    # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
+    stop_signal: SIGTERM
     ports: ["9093:9093"]
     # At a boot, Docker tells hushwire of this container only after it has started all others.
     entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]

@@ -8,8 +8,9 @@
 services:
   alertmanager:
     image: prom/alertmanager
-    # Docker treats a reload by `docker kill --signal HUP` as a manual stop. Only `always` starts the container at the next boot.
+    # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
+    stop_signal: SIGTERM
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     networks: [default, gossip]

@@ -22,8 +22,9 @@ services:
 
   alertmanager:
     image: prom/alertmanager
-    # With any other policy, a reload by `docker kill --signal HUP` keeps the container down at the next boot.
+    # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
+    stop_signal: SIGTERM
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     network_mode: host
@@ -46,6 +47,7 @@ services:
     # Not --sidecar, with which `strict` would apply to every process on the host.
     command: [up, --watch]
     restart: always
+    stop_signal: SIGTERM
     network_mode: host
     cap_drop: [ALL]
     cap_add: [NET_ADMIN]

@@ -3,8 +3,9 @@
 services:
   alertmanager:
     image: prom/alertmanager
-    # With any other policy, a reload by `docker kill --signal HUP` keeps the container down at the next boot.
+    # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
+    stop_signal: SIGTERM
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     # hushwire starts as root, and runs Alertmanager as --user, without capabilities.

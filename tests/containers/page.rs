@@ -16,7 +16,8 @@ const START: &str = "docker start alertmanager";
 /// Returns the command that creates a container with the launcher and these options of it.
 fn create(image: &str, launcher_options: &str) -> String {
     format!(
-        "docker create --name alertmanager --publish 9093:9093 --restart always --stop-timeout 30 \
+        "docker create --name alertmanager --publish 9093:9093 --restart always \
+         --stop-signal SIGTERM --stop-timeout 30 \
          --volume /opt/hushwire:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro \
          --entrypoint /opt/hushwire/hushwire {image} exec {launcher_options} -- /bin/alertmanager \
          --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager\n"

@@ -144,6 +144,21 @@ fn docker_guide_shows_the_shipped_file() {
     assert_eq!(guides::block("block:docker-compose-file"), shipped);
 }
 
+/// Without a stop signal, a reload by SIGHUP cancels the restart after a crash.
+#[test]
+fn every_shipped_compose_service_that_restarts_has_a_stop_signal() {
+    let folders = ["config/docker", "config/pod"].map(|folder| Path::new(ROOT).join(folder));
+    let files = folders.iter().flat_map(|folder| files_below(folder));
+    let mut count = 0;
+    for path in files.filter(|path| path.extension().is_some_and(|extension| extension == "yml")) {
+        for rest in fs::read_to_string(&path).unwrap().split("\n    restart: ").skip(1) {
+            assert!(rest.starts_with("always\n    stop_signal: SIGTERM\n"), "{}", path.display());
+            count += 1;
+        }
+    }
+    assert!(count > 0, "no services found");
+}
+
 /// Molecule runs the shipped files.
 #[test]
 fn ansible_guide_shows_the_shipped_files() {

@@ -197,7 +197,7 @@ class Host:
         )
         command = (
             f"docker stop alertmanager; docker rm alertmanager; docker run --detach --name alertmanager {network} "
-            "--restart always -v /etc/prometheus:/etc/prometheus:ro -v data:/alertmanager "
+            "--restart always --stop-signal SIGTERM -v /etc/prometheus:/etc/prometheus:ro -v data:/alertmanager "
             f"{'prom/alertmanager' if options is None else launcher} "
             f"--config.file={YML} --storage.path=/alertmanager {self.flags}"
         )

@@ -76,8 +76,25 @@ inspect_member() {
   on docker inspect --format '{{.Id}} {{.State.StartedAt}} {{json .Config}} {{json .HostConfig}}' "$(alertmanager_container)"
 }
 
-# Docker records any signal from `docker kill` as a manual stop. The member must still start with Docker, and join its peer.
+# Docker records any signal from `docker kill` as a manual stop. It must still restart Alertmanager after a crash.
+restarts_after_sighup_and_crash() {
+  local container before
+  container=$(alertmanager_container)
+  before=$(container_process "$container")
+  succeeds docker kill --signal HUP "$container"
+  succeeds pkill -KILL --exact alertmanager
+  until_true 60 has_restarted "$container" "$before" || fail "no Alertmanager after a SIGHUP and a crash: $(on docker ps --all)"
+}
+
+# has_restarted CONTAINER OLD_PID
+has_restarted() {
+  [[ $(container_process "$1") != "$2" ]] && api /-/ready
+}
+
+# After a SIGHUP, the member must return from a crash and start with Docker, and join its peer.
 returns_after_sighup() {
+  restarts_after_sighup_and_crash
+  is_whole_within 90
   succeeds docker kill --signal HUP "$(alertmanager_container)"
   restart docker
   until_true 90 api /-/ready || fail "no Alertmanager after a SIGHUP and a restart of Docker: $(on docker ps --all)"

@@ -26,7 +26,8 @@ docker_new_cluster() {
   nothing_is_lost
 }
 
-# The quick start, a new alertmanager.yml, a SIGHUP and a reboot. Then machine2 is removed, and the cluster is undone.
+# The quick start, a new alertmanager.yml, and a crash and a reboot after a SIGHUP. Then machine2 is removed, and the cluster
+# is undone.
 docker_upkeep() {
   with_two_machines
   on_each add_amtool_to_image
@@ -43,6 +44,9 @@ docker_upkeep() {
   type_in 'changed=$(sed s/night-shift/day-shift/ alertmanager.yml); echo "$changed" >alertmanager.yml'
   type_in 'docker kill --signal HUP alertmanager'
   until_true 60 has_receiver day-shift || fail 'a reload does not load a file that was edited in place'
+  restarts_after_sighup_and_crash
+  on_each counts_members 2
+  type_in 'docker kill --signal HUP alertmanager'
   power_off
   boot
   until_true 90 api /-/ready || fail "no Alertmanager after a SIGHUP and a reboot: $(on docker ps --all)"

@@ -296,14 +296,14 @@ container_files() {
   local backup
   with_project_directory
   succeeds hushwire attach docker:alertmanager
-  sed 's/restart: always/restart: unless-stopped/' config/docker/compose.yml | deploy
+  sed 's/restart: always/restart: unless-stopped/; /stop_signal/d' config/docker/compose.yml | deploy
   is_whole_within 60
-  # The upgrade page's command also helps after a reload.
+  # The upgrade page's steps also help after a reload.
   succeeds docker kill --signal HUP alertmanager
-  type_in "$(guide_block block:restart-always)"
-  restart docker
-  until_true 60 on curl --silent --fail 127.0.0.1:9093/-/ready || fail 'Alertmanager does not come back'
-  is_whole_within 60
+  guide_block block:restart-settings >"$work/settings"
+  sed -i -e "/restart: unless-stopped/{r $work/settings" -e 'd}' "$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:docker-deploy)"
+  returns_after_sighup
 
   type_in 'echo "# An edit in place." >>alertmanager.yml'
   waits_for_offer '✓ it can write its storage'
@@ -497,7 +497,7 @@ repair_container() {
   mounts=$(grep --only-matching -e '--volume [^ ]*:[^ ]*' "$work/said" | xargs)
   [[ $mounts == *"$PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro"* ]] || fail "a mount is missing: $mounts"
   type_in "$(guide_block block:recreate-container | sed "s#MOUNTS#$mounts#; s#IMAGE ARGUMENTS#prom/alertmanager $LAUNCHED#
-    s#OPTIONS#--restart always --publish 9093:9093 $LAUNCHER_OPTIONS#")"
+    s#OPTIONS#--restart always --stop-signal SIGTERM --publish 9093:9093 $LAUNCHER_OPTIONS#")"
   is_whole_within 60
   succeeds docker exec alertmanager sh -c 'test -e /alertmanager/marker'
   succeeds dpkg --install /root/new.deb

@@ -110,6 +110,7 @@ run_new_cluster() {
   done
   loads_replaced_config survives type_pod_block block:run-change-config
   survives update_container
+  survives restarts_after_sighup_and_crash
   reload_by_signal
   survives_reboot
   member_stays type_in 'pkill -KILL --full "^[/a-z]*hushwire up"'
