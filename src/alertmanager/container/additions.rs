@@ -107,6 +107,9 @@ impl<'a> Additions<'a> {
             text += if flags.is_empty() { "    command: []\n" } else { "    command:\n" };
             text.extend(flags.iter().map(|flag| format!("      - {}\n", yaml(flag))));
         }
+        if self.container.needs_stop_signal() {
+            text += "    stop_signal: SIGTERM\n";
+        }
         if self.container.stops_too_fast() {
             text += &format!("    stop_grace_period: {STOP_TIMEOUT}s\n");
         }
@@ -131,6 +134,9 @@ impl<'a> Additions<'a> {
         let volumes = self.volumes(self.volume.map_or("", |volume| &volume.name));
         let mut options: Vec<_> =
             volumes.iter().map(|volume| format!("--volume {}", shell::quote(volume))).collect();
+        if self.container.needs_stop_signal() {
+            options.push("--stop-signal SIGTERM".to_owned());
+        }
         if self.container.stops_too_fast() {
             options.push(format!("--stop-timeout {STOP_TIMEOUT}"));
         }
@@ -241,6 +247,7 @@ services:
     command:
       - --storage.path=/alertmanager
       - "--web.external-url=http://$$x/a b"
+    stop_signal: SIGTERM
     stop_grace_period: 30s
     volumes:
       - /opt/hushwire:/opt/hushwire:ro
@@ -263,6 +270,29 @@ Delete the lines that publish port 9094.
         assert!(text.contains("    --volume 1e5:/alertmanager \\\n"), "{text}");
         assert!(text.contains("\n    '--web.external-url=http://$x/a b'\n"), "{text}");
         assert!(text.contains("write each % and $ twice"), "{text}");
+    }
+
+    #[test]
+    fn stop_signal_is_added_only_where_docker_restarts_the_container() {
+        for (policy, signal, label, is_added) in [
+            ("always", "", "role", true),
+            ("unless-stopped", "", "role", true),
+            ("always", "SIGINT", "role", false),
+            // A unit restarts a container that has no policy.
+            ("no", "", "role", false),
+            ("always", "", "PODMAN_SYSTEMD_UNIT", false),
+            ("always", "", "com.docker.swarm.task.id", false),
+            ("always", "", "com.hashicorp.nomad.alloc_id", false),
+            ("always", "", "io.kubernetes.pod.name", false),
+        ] {
+            let text = instructions(|report| {
+                report["HostConfig"]["RestartPolicy"] = json!({"Name": policy});
+                report["Config"]["StopSignal"] = json!(signal);
+                report["Config"]["Labels"] = json!({label: "a"});
+            });
+            let has_option = text.unwrap().contains("    --stop-signal SIGTERM \\\n");
+            assert_eq!(has_option, is_added, "{policy}, {signal:?}, {label}");
+        }
     }
 
     #[test]

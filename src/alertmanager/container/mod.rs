@@ -174,6 +174,15 @@ impl Inspected {
         real(&source) == real(Path::new(directory))
     }
 
+    /// Returns true if Docker itself restarts the container, but would no longer do so after a
+    /// SIGHUP. A Compose service counts even without a policy, because the guides give it one.
+    pub(crate) fn needs_stop_signal(&self) -> bool {
+        let details = &self.details;
+        let has_other_owner = details.is_orchestrated() || details.podman_unit().is_some();
+        let is_restarted = details.has_restart_policy() || details.service().is_some();
+        is_restarted && !has_other_owner && !details.has_stop_signal()
+    }
+
     /// Returns true if `docker stop` would kill the container before [`STOP_TIMEOUT`].
     pub(crate) fn stops_too_fast(&self) -> bool {
         self.details.config.stop_timeout.is_none_or(|time| (0..STOP_TIMEOUT).contains(&time))
