@@ -5,6 +5,8 @@
 # Follows the network guide, then the advice of `hushwire doctor` once the rule for the overlay is gone.
 host_firewalls() {
   with_package_flags
+  # The guide's rules must override this one.
+  succeeds ufw deny 9094
   # The rules come first, or doctor would rightly report the probes that ufw has dropped meanwhile.
   add_rules_of_guide ufw
   on ufw --force enable >/dev/null || fail 'ufw does not start'
