@@ -387,8 +387,13 @@ container_lifecycle() {
   succeeds hushwire doctor
   has_not_said install-launcher
 
+  # As the network page says, a reload of nftables cuts the container off from its receiver until Docker restarts.
+  reaches_receiver || fail 'the container does not reach its receiver'
+  succeeds systemctl reload nftables
+  ! reaches_receiver || fail "Docker's rules survive a reload of nftables, although the guide says otherwise"
   restart docker
   is_whole_within 60
+  alert after_nftables
 
   # After this typo, the boot needs the last good configuration.
   echo alertmanager >"$tree$NETNS_FILE"
@@ -400,6 +405,10 @@ container_lifecycle() {
   succeeds hushwire wait
   succeeds docker logs alertmanager
   ! grep 'runs alone' "$work/said" || fail 'Alertmanager has started alone'
+}
+
+reaches_receiver() {
+  on nsenter --target "$(container_process "$(alertmanager_container)")" --net curl --silent --max-time 5 --data probe 192.0.2.1:9099
 }
 
 # `--mount`, unlike `--volume`, creates no missing directory.
