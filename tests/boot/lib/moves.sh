@@ -22,7 +22,21 @@ attach_selected() {
 
 move_project() {
   project '[+ ]' >"$tree$COMPOSE_FILE"
+  trial_finds_bad_mount
   deploy_and_join "$(guide_block block:docker-up)"
+}
+
+# The trial must fail while the launcher's mount is wrong, pass afterwards, and leave the old container running.
+trial_finds_bad_mount() {
+  local before
+  before=$(inspect_member)
+  sed -i 's#- /opt/hushwire:#- /opt/typo:#' "$tree$COMPOSE_FILE"
+  type_failing "$(guide_block block:quick-restart-trial)"
+  said 'no such file'
+  sed -i 's#- /opt/typo:#- /opt/hushwire:#' "$tree$COMPOSE_FILE"
+  type_in "$(guide_block block:quick-restart-trial)"
+  said 'alertmanager, version'
+  [[ $(inspect_member) == "$before" ]] || fail "the trial has changed the containers: $(on docker ps)"
 }
 
 # deploy_and_join COMMANDS
