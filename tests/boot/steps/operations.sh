@@ -44,6 +44,63 @@ key_changes() {
   add_preshared_key
 }
 
+# machine1 has a service, and machine2 a container. Each is lost in turn, and rebuilt from its key and the shared file.
+lost_machines() {
+  local number
+  with_two_machines
+  on_each install_package
+  create_keys block:init-first
+  sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
+  on_each add_member
+  on_each counts_members 2
+  add_silence earlier
+  on_each gets_silence earlier
+
+  for number in 1 2; do
+    use_machine "$number"
+    cp "$tree/etc/hushwire/private.key" "$work/backup.key"
+    lose_machine
+    use_machine $((3 - number))
+    counts_members 1
+
+    add_machine "$number"
+    prepare_machine
+    install_package
+    install -m 644 "$work/backup.key" "$tree$PROJECT/private.key"
+    type_in "$(guide_block block:restore-key)"
+    add_member
+    type_in "$(guide_block block:docker-check)"
+    gets_silence earlier
+
+    power_off
+    boot
+    on_each counts_members 2
+    type_on_each block:docker-check
+  done
+}
+
+# "Add a machine", from the step that saves the shared file there.
+add_member() {
+  if ((machine == 1)); then
+    save_and_type block:add-service
+    said "systemctl enable --now $DEBIAN"
+    type_in "systemctl enable --now $DEBIAN"
+  else
+    start_docker
+    cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+    save_and_type block:docker-attach
+    type_in "$(guide_block block:docker-first-start)"
+  fi
+}
+
+# Cuts the machine's power, and deletes its disk.
+lose_machine() {
+  kill -KILL "$leader"
+  power_off
+  umount "$tree"
+  rm -r "$disk"
+}
+
 # rotation_misses_last_machine TEXT: the reader forgets that machine in step 2. Step 3 must fail, and `doctor` print the text.
 rotation_misses_last_machine() {
   local number last=${#leaders[@]}
