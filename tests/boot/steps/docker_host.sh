@@ -15,6 +15,7 @@ container_attach() {
   succeeds docker tag prom/alertmanager shell
   succeeds docker create --name shell --entrypoint /bin/sh shell
   refuses 'For the container old, run `hushwire attach docker:old`' hushwire attach old
+  changes_nothing refuses 'For a podman container, run `hushwire attach docker:old`' hushwire attach podman:old
   changes_nothing refuses 'names no container' hushwire attach 'docker:a b'
   changes_nothing refuses 'runs no Alertmanager' hushwire attach docker:shell
   changes_nothing refuses 'run `hushwire attach docker:old`' hushwire attach "docker:$(on docker ps --quiet --filter name=old)"
@@ -41,8 +42,11 @@ container_attach() {
 
   succeeds hushwire attach docker:other
   said 'Its entrypoint is not Alertmanager itself'
+  # A rootless podman has this directory.
+  succeeds mkdir -p /run/user/1000/libpod
   succeeds hushwire attach docker:monitoring/alertmanager
   said 'it does not exist yet'
+  said "A user's own podman has /run/user/1000/libpod. For rootless Docker or podman, use \`hushwire run\`"
   on nsenter --target "$(container_process other)" --net nft list tables >"$work/tables"
   ! grep hushwire "$work/tables" || fail 'the former container keeps the rules of strict'
   said 'Alertmanager runs in the containers old, other'

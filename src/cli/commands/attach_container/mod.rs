@@ -181,6 +181,13 @@ pub(super) fn detach(
 /// container.
 pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failure {
     let Failure::Failed(text) = failure else { return failure };
+    if let Some(container) = name.strip_prefix("podman:") {
+        let target = shell::quote(format!("{PREFIX}{container}"));
+        return Failure::Failed(format!(
+            "{text}\nFor a podman container, run `hushwire {verb} {target}`, and see \"podman\" in {DOCKER_SETUPS_PAGE}"
+        ));
+    }
+
     let target = format!("{PREFIX}{}", name.trim_end_matches(".service"));
     let configured = parser::read_shared(Path::new(DEFAULT_CONFIG))
         .and_then(|text| parser::parse_for_all(&text, Path::new(DEFAULT_CONFIG)));
@@ -348,14 +355,22 @@ fn refuse_unusable_socket(Host { unit, config, .. }: &Host) -> Result<(), Failur
     }
 }
 
-/// Returns an extra line if a user runs a rootless Docker, because the container may belong to that
-/// Docker.
+/// Returns an extra line if a user runs a rootless Docker or podman, which may own the container.
 fn rootless_note() -> String {
     let users = fs::read_dir("/run/user").into_iter().flatten().flatten();
-    let socket = users.map(|user| user.path().join("docker.sock")).find(|socket| socket.exists());
-    let note =
-        |it: PathBuf| format!("\nA user's own Docker has {}. {ROOTLESS_ADVICE}", it.display());
-    socket.map(note).unwrap_or_default()
+    for user in users.filter(|user| user.file_name() != "0") {
+        // podman has no socket by default, so look for its runtime directory.
+        for (engine, name) in [("Docker", "docker.sock"), ("podman", "libpod")] {
+            let path = user.path().join(name);
+            if path.exists() {
+                return format!(
+                    "\nA user's own {engine} has {}. {ROOTLESS_ADVICE}",
+                    path.display()
+                );
+            }
+        }
+    }
+    String::new()
 }
 
 /// Fails if the member depends on the interface, or on the firewall table.
