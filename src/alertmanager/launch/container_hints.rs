@@ -2,6 +2,7 @@
 //! only what the launcher can see from inside the container.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::wrapper::Invocation;
 use crate::alertmanager::membership::Sources;
@@ -9,12 +10,18 @@ use crate::deployment::{Deployment, platform};
 
 /// The defaults of `--config.file`, in Alertmanager's own build and in Debian's.
 const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertmanager.yml"];
+/// The default of `hushwire exec --wait`.
+const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
     `hushwire doctor`. Without the package, use `hushwire run` in place of `hushwire exec`, or start your sidecar";
 
 /// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has
-/// its address.
-pub(super) fn missing_overlay(sources: &Sources, deployment: &Deployment) -> Option<String> {
+/// its address. `wait` is the launcher's `--wait`.
+pub(super) fn missing_overlay(
+    sources: &Sources,
+    deployment: &Deployment,
+    wait: Duration,
+) -> Option<String> {
     // Under `hushwire run`, the tunnel writes its own reason to the same log.
     if !is_in_container(deployment) || deployment.is_run() {
         return None;
@@ -24,15 +31,29 @@ pub(super) fn missing_overlay(sources: &Sources, deployment: &Deployment) -> Opt
     match sources.find() {
         Ok(membership) if membership.is_assigned() => None,
         Ok(_) => Some(format!("hushwire has not put its interface into this container. {ATTACH}")),
+        // An uninstall leaves the directory empty too, so name no command of the package.
         Err(_) if directory.exists() => Some(format!(
-            "{} has no addresses, so hushwire has never run, or another directory is mounted there. {ATTACH}",
-            directory.display()
+            "{} has no addresses. If you have uninstalled hushwire, {}. Otherwise, start hushwire on the host \
+             or in your sidecar, and check that this container mounts its state directory",
+            directory.display(),
+            advice_after_uninstall(wait)
         )),
         Err(_) => Some(format!(
             "this container does not mount hushwire's state directory. Add {0}:{0}:ro to its volumes, and deploy it \
              again",
             directory.display()
         )),
+    }
+}
+
+fn advice_after_uninstall(wait: Duration) -> String {
+    if wait > DEFAULT_WAIT {
+        format!(
+            "delete --wait={} from this container's command, because it only delays each start",
+            wait.as_secs_f64()
+        )
+    } else {
+        "that is expected".to_owned()
     }
 }
 

@@ -57,7 +57,8 @@ impl Launcher {
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
         let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
         self.wait_for_overlay(wait, &signals);
-        if let Some(hint) = container_hints::missing_overlay(&self.sources, &self.deployment) {
+        if let Some(hint) = container_hints::missing_overlay(&self.sources, &self.deployment, wait)
+        {
             log(&hint);
         }
         if let Some(hint) = container_hints::missing_flags(&self.invocation, &self.deployment) {

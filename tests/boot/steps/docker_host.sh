@@ -422,6 +422,8 @@ container_without_package() {
   is_whole_within 60
   type_in 'docker compose stop; dpkg --remove hushwire; docker compose start'
   until_true 90 api /-/ready || fail 'Alertmanager does not start without the package'
+  launcher_says 'If you have uninstalled hushwire, delete --wait=30'
+  has_not_said 'never run' 'hushwire attach' 'hushwire doctor'
   alert uninstalled
   reinstall
   is_whole_within 60
