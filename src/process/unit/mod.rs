@@ -2,11 +2,12 @@
 //!
 //! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
 //! [`firewall`] protects gossip before it starts, and [`package`] decides what an upgrade or a
-//! removal does. A [`transaction`] changes it.
+//! removal does, with [`restart_container`]. A [`transaction`] changes it.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
 pub(crate) mod package;
+mod restart_container;
 pub(crate) mod sandbox;
 pub(crate) mod transaction;
 

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::hooks;
+use super::{hooks, restart_container};
 use crate::alertmanager::container::{self, Inspected};
 use crate::alertmanager::install::debian;
 use crate::alertmanager::install::uninstall::{self, Plan};
@@ -16,7 +16,6 @@ use crate::config::netns::DOCKER_SOCKET;
 use crate::container::driver::client as docker;
 use crate::container::engine::volumes_from::{self, BadReference};
 use crate::container::engine::{Absent, Docker};
-use crate::sys::command;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
 const DOCKER_DATA: &str = "/var/lib/docker";
@@ -113,24 +112,8 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     // Restart the containers so that they forget their peers. Once the firewall is gone, they would
     // send gossip for those peers to the default route, unencrypted.
     for (engine, container) in plan.containers() {
-        if let Err(error) = restart_alone(engine, &container, warn) {
-            warn(&error);
-        }
+        warn(&restart_container::alone(engine, &container));
     }
-    Ok(())
-}
-
-/// Restarts a container whose launcher has no overlay address any more, and says so.
-fn restart_alone(engine: &str, id: &str, warn: Warn) -> io::Result<()> {
-    // The name is needed only for the message, so fall back to the ID.
-    let name = command::run(engine, &["inspect", "--format", "{{.Name}}", id]);
-    let name = name.as_deref().map_or(id, |name| name.trim().trim_start_matches('/'));
-
-    command::run(engine, &["restart", id])?;
-    warn(&format_args!(
-        "restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
-         For its former cluster, recreate it without the launcher."
-    ));
     Ok(())
 }
 

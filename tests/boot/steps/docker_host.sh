@@ -429,6 +429,74 @@ container_without_package() {
   is_whole_within 60
 }
 
+# A unit owns the container, takes its restart for a clean exit, and stops it after a while. Docker does not name that unit,
+# so the uninstall must report the stop.
+uninstall_below_unit() {
+  with_project_directory
+  succeeds hushwire attach docker:alertmanager
+  type_in "docker create --name alertmanager --publish 9093:9093 $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED"
+  printf '%s\n' '[Service]' 'ExecStart=docker start --attach alertmanager' 'ExecStop=sleep 10' \
+    'ExecStop=docker stop alertmanager' Restart=on-failure >"$tree$UNITS/alertmanager.service"
+  type_in 'systemctl daemon-reload; systemctl start alertmanager'
+  is_whole_within 90
+
+  type_in 'dpkg --remove hushwire'
+  has_not_said 'now runs alone'
+  said 'the container alertmanager is not running'
+  said 'systemctl restart UNIT'
+  type_in 'systemctl restart alertmanager'
+  runs_alone
+}
+
+# A Quadlet gets the launcher as the guide says, and the uninstall restarts it through its unit. Then a container has the
+# label of podman-compose, which names a unit that does not run.
+podman_uninstall() {
+  local quadlet=$QUADLETS/alertmanager.container options words
+  engine=podman prometheus=127.0.0.1
+  with_strict_tunnel
+  start_podman
+  mkdir -p "$tree$PROJECT" "$tree$QUADLETS"
+  printf '%s\n' '[Unit]' Wants=hushwire.service '[Service]' Restart=on-failure '[Container]' ContainerName=alertmanager \
+    Image=docker.io/prom/alertmanager PublishPort=9093:9093 Volume=alertmanager:/alertmanager "Exec=$ALONE" >"$tree$quadlet"
+  type_in 'systemctl daemon-reload; systemctl start alertmanager; systemctl enable --now podman.socket'
+  runs_alone
+  add_silence earlier
+
+  guide_block block:podman-socket >>"$tree/etc/hushwire/hushwire.toml"
+  type_in "$(guide_block block:docker-attach)"
+  has_not_said stop-signal
+  options=$(sed -n '/^Add these options/,/^Replace/s/^    //p' "$work/said" | tr -d '\\\n')
+  words=$(sed -n '/^Replace/,$s/^    //p' "$work/said" | tr -d '\\\n')
+  sed -i "s#^Exec=.*#PodmanArgs=$options\nExec=$words#" "$tree$quadlet"
+  type_in "$(guide_block block:docker-run-trial)"
+  said 'alertmanager, version'
+  type_in "$(awk -F '`' '/<!-- row:quadlet-deploy -->/ { print $2 }' config/docker/setups/README.md)"
+  is_whole_within 90
+  gets_silence earlier
+
+  uninstall_restarts_container
+  succeeds systemctl is-active alertmanager
+  refuses inactive systemctl is-active hushwire
+
+  succeeds systemctl stop alertmanager
+  reinstall
+  type_in "podman run --detach --name alertmanager --label PODMAN_SYSTEMD_UNIT=podman-compose@monitoring.service \\
+    --publish 9093:9093 $LAUNCHER_OPTIONS prom/alertmanager $LAUNCHED"
+  is_whole_within 90
+  uninstall_restarts_container
+}
+
+uninstall_restarts_container() {
+  type_in 'dpkg --remove hushwire'
+  said 'restarted the container alertmanager. Its Alertmanager now runs alone'
+  runs_alone
+}
+
+runs_alone() {
+  until_true 90 api /-/ready || fail "the machine has no Alertmanager: $(on "$engine" ps --all)"
+  api /api/v2/status | grep '"status":"disabled"' >/dev/null || fail "Alertmanager's gossip port is open"
+}
+
 old_container() {
   with_named_container
   deploy <config/docker/compose.yml

@@ -1,0 +1,79 @@
+//! Restarts Alertmanager's container during an uninstall, and checks the outcome.
+//!
+//! A systemd unit that owns the container takes the restart for an exit, and may stop or delete the
+//! container. So success is never reported without a check.
+
+use std::io;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::alertmanager::systemd::systemctl;
+use crate::container::engine::Details;
+use crate::sys::command;
+
+/// The fields of [`Details`] that the command lines of Docker and podman print alike.
+const FORMAT: &str = r#"{"Name": {{json .Name}}, "State": {"Running": {{json .State.Running}}}, "Config": {"Labels": {{json .Config.Labels}} } }"#;
+/// How long an owner gets to notice the restart, and to replace the container.
+const OWNER_DELAY: Duration = Duration::from_secs(5);
+/// How many more seconds a unit gets to stop the container. Our guides allow a stop 30 s.
+const MAX_STOP_SECONDS: u32 = 35;
+
+/// Restarts a container whose launcher has no overlay address, and returns the outcome for the
+/// operator.
+pub(super) fn alone(engine: &str, id: &str) -> String {
+    let details = inspect(engine, id).ok();
+    let name = details.as_ref().map_or(id, Details::name);
+    let unit = details.as_ref().and_then(Details::podman_unit).filter(|unit| is_active(unit));
+
+    let restarted = match unit {
+        // Ignore the unit's dependencies, or `Wants=hushwire.service` would start hushwire again.
+        Some(unit) => systemctl(&["restart", "--job-mode=ignore-requirements", "--", unit]),
+        None => command::run(engine, &["restart", id]),
+    };
+
+    wait_for_owner();
+    // Look for the name, because an owner may have replaced the container.
+    let is_running = inspect(engine, name).is_ok_and(|details| details.state.running);
+    let owner = match unit {
+        Some(unit) => format!("`systemctl restart {unit}`"),
+        None => "whatever owns it, such as `systemctl restart UNIT`".to_owned(),
+    };
+    let outcome = match (is_running, &restarted) {
+        (true, Ok(_)) => format!(
+            "restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
+             For its former cluster, recreate it without the launcher."
+        ),
+        (true, Err(_)) => format!(
+            "the container {name} may still gossip, now in plaintext.\nRestart it with {owner}."
+        ),
+        (false, _) => format!(
+            "the container {name} is not running, so it sends no pages.\nStart it with {owner}."
+        ),
+    };
+    match restarted {
+        Ok(_) => outcome,
+        Err(error) => format!("{error}\n{outcome}"),
+    }
+}
+
+/// Waits until a unit that owns the container has reacted to the restart.
+fn wait_for_owner() {
+    sleep(OWNER_DELAY);
+    // Docker does not name the unit, so wait for any service that is stopping.
+    let stopping = ["list-units", "--no-legend", "--type=service", "--state=deactivating"];
+    for _ in 0..MAX_STOP_SECONDS {
+        if systemctl(&stopping).unwrap_or_default().is_empty() {
+            return;
+        }
+        sleep(Duration::from_secs(1));
+    }
+}
+
+fn inspect(engine: &str, container: &str) -> io::Result<Details> {
+    let report = command::run(engine, &["container", "inspect", "--format", FORMAT, container])?;
+    Ok(serde_json::from_str(&report)?)
+}
+
+fn is_active(unit: &str) -> bool {
+    systemctl(&["is-active", "--quiet", "--", unit]).is_ok()
+}
