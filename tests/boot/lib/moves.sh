@@ -62,8 +62,8 @@ check_docker_cluster() {
   test_alert_arrives
 }
 
-# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
+# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints, and the guides' restart policy, into the reader's file.
 merge_printed_lines() {
   type_in "hushwire attach $1"
-  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
+  sed -n '/^services:/,/^$/p' "$work/said" | sed '2a \    restart: always' >"$tree$PROJECT/compose.override.yml"
 }

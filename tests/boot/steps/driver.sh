@@ -144,7 +144,8 @@ shows_peer_up() {
 
 prepare_driver_project() {
   type_in 'cp compose.yml compose.old'
-  guide_block block:driver-change | own_project | sed '/^  alertmanager:$/a \    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
+  guide_block block:driver-change | own_project |
+    sed '/^  alertmanager:$/a \    restart: always\n    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
   type_in "$(guide_block block:quick-restart-trial)"
   said 'alertmanager, version'
 }

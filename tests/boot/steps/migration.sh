@@ -247,7 +247,7 @@ start_through_shell() {
 # Of the printed lines, only those for the storage stay.
 restore_tls_project() {
   mv "$tree$COMPOSE_FILE"{.old,}
-  sed -Ei '/hushwire|command:|- "?--|stop_signal|stop_grace_period/d' "$tree$PROJECT/compose.override.yml"
+  sed -Ei '/hushwire|command:|- "?--|restart:|stop_signal|stop_grace_period/d' "$tree$PROJECT/compose.override.yml"
 }
 
 # names_firewall NUMBER
