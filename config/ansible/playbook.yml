@@ -6,7 +6,7 @@
   tasks:
     # Installs the package, creates the key, writes the shared file, and starts hushwire: for a container, with
     # `hushwire attach docker:NAME`. A new cluster gets `strict` now. A live one must pass `hushwire wait --joined`.
-    # The run ends here if a member cannot take a rolling restart, such as one with TLS.
+    # The run ends here if a member cannot take a rolling restart, such as one with --cluster.tls-config.
     - name: Set up the tunnels
       ansible.builtin.import_role:
         name: hushwire
