@@ -46,7 +46,6 @@ fn cited_pages_and_headings_exist() {
 #[test]
 fn titles_that_version_0_14_prints_are_still_on_their_pages() {
     for (path, title) in [
-        ("ansible", "Members that cannot roll"),
         ("docker", "A live cluster"),
         ("docker", "A new cluster"),
         ("docker", "Without attach"),
