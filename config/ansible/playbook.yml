@@ -26,6 +26,7 @@
         image: prom/alertmanager
         restart_policy: always
         entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]  # for hushwire
+        stop_signal: SIGTERM                                                          # for hushwire
         stop_timeout: 30                                                              # for hushwire
         command:
           - --config.file=/etc/alertmanager/alertmanager.yml

@@ -76,7 +76,7 @@
       ansible.builtin.assert:
         that: item in playbook.stdout
         quiet: true
-      loop: [set entrypoint, --wait=30, "/opt/hushwire:/opt/hushwire:ro", ":/alertmanager:rw", 9094/udp]
+      loop: [set entrypoint, set stop_signal, --wait=30, "/opt/hushwire:/opt/hushwire:ro", ":/alertmanager:rw", 9094/udp]
       when: is_first
 
     - name: Restart Docker on the first machine

@@ -15,7 +15,7 @@
         that:
           - inspect.stdout | from_json | map(attribute='Name') == ['/alertmanager']
           - container.Config.Image == 'prom/alertmanager' and 'SITE=a' in container.Config.Env
-          - container.HostConfig.RestartPolicy.Name == 'always'
+          - container.HostConfig.RestartPolicy.Name == 'always' and container.Config.StopSignal == 'SIGTERM'
           - container.HostConfig.PortBindings == ({} if network == 'host' else ports)
           - networks | sort == (['host'] if network == 'host' else ['monitoring', 'receivers'])
           - network == 'host' or ('pager' in networks.monitoring.Aliases and networks.receivers.IPAddress == '172.30.0.9')

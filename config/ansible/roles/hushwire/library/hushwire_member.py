@@ -565,6 +565,7 @@ class Container(Member):
             "set entrypoint": config["Entrypoint"],
             # A new entrypoint drops the image's default command.
             "set command": config["Cmd"],
+            "set stop_signal": config["StopSignal"],
             "set stop_timeout": config["StopTimeout"],
             "add to volumes": [bind for bind in new["Binds"] if bind not in (old["Binds"] or [])],
             "add to networks": [name for name in networks if name not in self.old["NetworkSettings"]["Networks"]],
@@ -576,6 +577,8 @@ class Container(Member):
         config = {**self.old["Config"], **self.new_command(), "HostConfig": self.host_config()}
         # Alertmanager writes its silences when it stops.
         config.setdefault("StopTimeout", 30)
+        # Without a stop signal, a reload by `docker kill --signal HUP` cancels the restart policy.
+        config["StopSignal"] = config.get("StopSignal") or "SIGTERM"
         if config["Hostname"] == self.old["Id"][:12]:
             del config["Hostname"]
         # A later pull may have moved the tag.
