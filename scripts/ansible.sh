@@ -124,7 +124,7 @@ download_additions() {
   flock scripts/lib/apt-install.sh apt-get update --quiet=2
   flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
-    -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests haproxy socat
+    -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests haproxy socat sudo netcat-openbsd
   touch "$WORK/debs/complete"
 }
 

@@ -17,7 +17,8 @@ readonly USAGE='usage: [JOBS=3] scripts/boot.sh [--gate | --short] [RELEASE] [ST
   JOBS     how many steps run at a time'
 readonly PROGRAMS='ip:iproute2 unshare:util-linux nsenter:util-linux flock:util-linux ping:iputils-ping perl:perl-base
   tcpdump:tcpdump curl:curl prometheus-alertmanager:prometheus-alertmanager amtool:prometheus-alertmanager
-  prometheus:prometheus busybox:busybox-static nft:nftables openssl:openssl socat:socat haproxy:haproxy sudo:sudo jq:jq'
+  prometheus:prometheus busybox:busybox-static nft:nftables openssl:openssl socat:socat haproxy:haproxy sudo:sudo jq:jq
+  nc.openbsd:netcat-openbsd'
 
 # The table of steps, and the running steps: their names by process id, and their start times.
 declare -A form schedule old_version description running=() started

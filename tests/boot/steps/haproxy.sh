@@ -2,7 +2,8 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-readonly START_SCRIPT=/etc/alertmanager/start.sh PROXY_SOCKETS=/var/lib/haproxy/gossip PROXY_CONFIG=/etc/haproxy/haproxy.cfg
+readonly START_SCRIPT=/etc/alertmanager/start.sh NEW_SCRIPT=/etc/alertmanager/start-on-overlay.sh
+readonly PROXY_SOCKETS=/var/lib/haproxy/gossip PROXY_CONFIG=/etc/haproxy/haproxy.cfg
 readonly KILL_LISTENER="docker exec alertmanager pkill -KILL -f UNIX-LISTEN; test -S $PROXY_SOCKETS/from-peer-udp"
 # The port on which HAProxy accepts the other machine's streams.
 proxy_port=9443
@@ -22,22 +23,23 @@ haproxy_cluster() {
 
   on_each shares_new_silence
   nothing_is_lost
+  on_each signals_pass_sudo
   plaintext_stayed_inside
 }
 
-# machine2 keeps its script for the sake of `chown`. Both old scripts return to a stale socket.
+# Both old scripts return to a stale socket.
 haproxy_rollback() {
   with_proxied_containers 0.0.0.0
   start_prometheus 2
   start_alerts
   attach_live_containers
-  use_machine 1 && move_proxied
-  use_machine 2 && move_with_script
+  on_each move_proxied
   on_each waits_for_offer 'strict = 65534'
   on_each leave_stale_socket
   on_each add_unlink_early
   type_on_each block:haproxy-reload
-  on_each deploy_proxied '[- ]'
+  on_each write_proxied_project '[- ]'
+  type_on_each block:docker-deploy
   type_on 1 block:haproxy-restart
   on_each socat_listens
   on_each counts_members 2
@@ -86,7 +88,7 @@ containers_beside_proxy() {
 # Each old script leaves its socket behind at its last stop, as on a busy machine. So do both in the rollback, where the
 # reader forgets unlink-early on machine2.
 run_behind_haproxy() {
-  edit=edit_proxied_project plan=plan_script_change old_script=waiting_script
+  edit=edit_proxied_project plan=plan_script_change
   before_first_deploy=$(guide_block block:run-leave)$'\n'$KILL_LISTENER
   with_proxied_containers 0.0.0.0
   start_proxied_alerts
@@ -108,7 +110,7 @@ run_behind_haproxy() {
 
 # HAProxy holds the host's gossip port, and a socat that of the container.
 run_beside_proxy() {
-  edit=edit_proxies_too plan=plan_script_change old_script=waiting_script next_step='then a quick restart' proxy_port=9094
+  edit=edit_proxies_too plan=plan_script_change next_step='then a quick restart' proxy_port=9094
   before_first_deploy=$(guide_block block:run-leave)
   script_waits=true with_proxied_containers 127.0.0.1
   start_proxied_alerts
@@ -143,25 +145,33 @@ both_advise() {
   done
 }
 
+# The storage belongs to root, as a new volume does, until the copy of the script has run.
 move_proxied() {
+  edit_script_and_project
   type_in "$(guide_block block:haproxy-leave)"
-  deploy_proxied '[+ ]'
-  succeeds docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' alertmanager
-  said always
+  succeeds chown root "$(storage_path)"
+  type_in "$(guide_block block:docker-deploy)"
+  [[ $(on stat --format %u "$(storage_path)") == 65534 ]] || fail 'the script has lost its chown'
 }
 
-# The storage belongs to root, as a new volume does, until the guide's script has run.
-move_with_script() {
-  local storage
-  storage=$(on docker inspect --format '{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' alertmanager)
-  guide_block block:haproxy-new-script | install /dev/stdin "$tree$START_SCRIPT.new"
+# The running container holds the service's fixed address, so the trial cannot use Compose.
+edit_script_and_project() {
+  type_in "$(guide_block block:haproxy-copy-script)"
+  start_script '[+ ]' >"$tree$NEW_SCRIPT"
   write_proxied_project '[+ ]'
-  sed -i "/user:/d; s#entrypoint: .*#entrypoint: [$START_SCRIPT.new]#" "$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:haproxy-leave)"
-  succeeds chown root "$storage"
-  type_in "$(guide_block block:docker-deploy)"
-  succeeds stat --format %u "$storage"
-  said 65534
+  type_failing "$(guide_block block:docker-script-trial)"
+  said 'Address already in use'
+  type_in "$(guide_block block:docker-run-trial | sed 's#prom/alertmanager#my-alertmanager#')"
+  said 'alertmanager, version'
+}
+
+# start_script MARKS: prints the lines of the guide's diff with these marks.
+start_script() {
+  guide_block block:haproxy-script-change | sed -n "s/^$1//p"
+}
+
+storage_path() {
+  on docker inspect --format '{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' alertmanager
 }
 
 # Applies the guide's diff to the old script.
@@ -179,12 +189,6 @@ leave_stale_socket() {
 
 socat_listens() {
   succeeds socat /dev/null "UNIX-CONNECT:$PROXY_SOCKETS/from-peer-udp"
-}
-
-# deploy_proxied MARKS
-deploy_proxied() {
-  write_proxied_project "$1"
-  type_in "$(guide_block block:docker-deploy)"
 }
 
 # write_proxied_project MARKS: writes the lines of the guide's diff with these marks.
@@ -209,12 +213,17 @@ lacks_gossip_proxy() {
 }
 
 let_script_wait() {
-  sed -i "/^trap /c $(guide_block block:script-waits | sed -n 's/^+//p')" "$tree$START_SCRIPT"
+  sed -i "/^trap .* TERM$/c $(guide_block block:script-waits | sed -n 's/^+//p')" "$tree$START_SCRIPT"
 }
 
 # A frozen Alertmanager always loses the race with its script.
 freeze_member() {
-  succeeds kill -STOP "$(on docker top alertmanager -eo pid,comm | awk '$2 == "alertmanager" {print $1}')"
+  succeeds kill -STOP "$(member_process pid)"
+}
+
+# member_process COLUMN: prints that column of `ps` for Alertmanager.
+member_process() {
+  on docker top alertmanager -eo pid,uid,comm | awk -v column="$1" '$3 == "alertmanager" {print column == "pid" ? $1 : $2}'
 }
 
 attach_proxied_containers() {
@@ -247,13 +256,10 @@ checks_config_despite_fixed_address() {
   sed -i 's/# //' "$override"
 }
 
-# The running container holds the service's fixed address, so the trial cannot use Compose.
 change_proxied_project() {
   delete_gossip_sections
   cp "$tree$COMPOSE_FILE" "$disk/compose.yml"
-  write_proxied_project '[+ ]'
-  type_in "$(guide_block block:docker-run-trial | sed 's#prom/alertmanager#my-alertmanager#')"
-  said 'alertmanager, version'
+  edit_script_and_project
 }
 
 restore_proxied_project() {
@@ -314,10 +320,10 @@ edit_proxied_project() {
   local marks='[+ ]'
   edit_project "$1"
   [[ $1 != old ]] || marks='[- ]'
-  script_ending_in "$marks" <"$disk/start.sh" | install /dev/stdin "$tree$START_SCRIPT"
+  script_ending_in "$marks" <"$disk/start.sh" | with_real_nc | install /dev/stdin "$tree$START_SCRIPT"
   [[ $1 != old || ${forgets_unlink-} ]] || add_unlink_early
   if [[ $1 == second ]]; then
-    sed -i '/socat/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
+    sed -i '/socat/d; /nc -z/d; s/ --migrate=listen//' "$tree$START_SCRIPT"
     sed -i '\#:/run/gossip#d' "$tree$COMPOSE_FILE"
   fi
 }
@@ -364,6 +370,27 @@ shares_new_silence() {
   on_each gets_silence "from-machine$machine"
 }
 
+# With sudo as process 1, Alertmanager keeps its uid, reloads, returns after a crash, and saves its silences at a stop.
+signals_pass_sudo() {
+  local before
+  [[ $(on cat "/proc/$(container_process)/comm") == sudo ]] || fail 'sudo is not process 1'
+  [[ $(member_process uid) == 65534 ]] || fail "Alertmanager has the uid $(member_process uid)"
+
+  before=$(member_name)
+  sed -i 's/^receivers: ./&{name: night-shift}, /' "$tree/etc/alertmanager/alertmanager.yml"
+  succeeds docker kill --signal HUP alertmanager
+  until_true 60 has_new_receiver || fail 'SIGHUP does not reload Alertmanager'
+  [[ $(member_name) == "$before" ]] || fail 'SIGHUP has restarted Alertmanager'
+
+  renewed container_process kill_process "$(member_process pid)" || fail 'Docker does not restart the container after a crash'
+  until_true 60 api /-/ready || fail "no Alertmanager after a crash: $(on docker logs --tail 5 alertmanager 2>&1)"
+
+  add_silence "saved-by-machine$machine"
+  type_in 'docker compose stop alertmanager'
+  on grep --quiet "saved-by-machine$machine" "$(storage_path)/silences" || fail 'the stop has not saved the silences'
+  start_proxied_container
+}
+
 plaintext_stayed_inside() {
   has_readable_gossip inside || fail 'the search does not find the plaintext inside a machine'
   underlay_was_encrypted "$proxy_port" 9444
@@ -372,7 +399,6 @@ plaintext_stayed_inside() {
 # The reader's machines
 
 # with_proxied_containers ADDRESS: the members listen there. With $script_waits, each script waits for its children.
-# $old_script names the function that prints that script.
 with_proxied_containers() {
   selectors=([machine1]=alertmanager [machine2]=alertmanager)
   with_two_machines
@@ -389,19 +415,12 @@ with_proxied_containers() {
   on_each start_proxied_container
 }
 
-# prepare_proxied_container ADDRESS: the image has socat, and runs as root. HAProxy finds the container at a fixed address.
+# prepare_proxied_container ADDRESS: HAProxy finds the container at a fixed address.
 prepare_proxied_container() {
   succeeds systemctl enable --now docker
-  copy_program socat
-  succeeds sh -ec 'mkdir -p /root/image/bin && cd /root/image
-    cp $(which sh chown sleep socat pkill setpriv amtool) bin/
-    cp /usr/bin/prometheus-alertmanager bin/alertmanager
-    cp --parents --dereference --recursive $(ldd bin/* | grep -o "/[^ ]*\.so[^ ]*" | sort -u) /usr/share/prometheus .
-    install -d -o nobody alertmanager
-    tar --create . | docker import - my-alertmanager'
-
+  import_proxied_image
   install -D -m 644 -t "$tree/etc/alertmanager" "$tree/etc/prometheus/alertmanager.yml"
-  "${old_script:-plain_script}" | install /dev/stdin "$tree$START_SCRIPT"
+  start_script '[- ]' | with_real_nc | install /dev/stdin "$tree$START_SCRIPT"
   write_proxied_project '[- ]'
   cat >"$tree$PROJECT/compose.override.yml" <<END
 services:
@@ -413,7 +432,7 @@ networks: {default: {ipam: {config: [{subnet: 172.28.0.0/24}]}}}
 END
   if [[ $1 != 0.0.0.0 ]]; then
     sed -i "s/0.0.0.0/$1/" "$tree$COMPOSE_FILE"
-    sed -i "/^trap /a socat TCP4-LISTEN:9094,bind=172.28.0.2,fork,reuseaddr TCP4:$1:9094 &" "$tree$START_SCRIPT"
+    sed -i "/^trap .* TERM$/a socat TCP4-LISTEN:9094,bind=172.28.0.2,fork,reuseaddr TCP4:$1:9094 &" "$tree$START_SCRIPT"
   fi
 }
 
@@ -421,20 +440,36 @@ start_proxied_container() {
   start_and_wait "$(guide_block block:docker-up)"
 }
 
-plain_script() {
-  guide_block block:haproxy-old-script
+# The image runs as root. Its shell is busybox on machine1, and dash on machine2. With PAM, sudo stays as the command's parent.
+import_proxied_image() {
+  local image=$tree/root/image
+  copy_program socat
+  copy_program nc.openbsd
+  cp --archive --parents /usr/bin/sudo /usr/libexec/sudo "$tree"
+  mkdir -p "$image"/{bin,etc/pam.d}
+  printf '%s\n' 'Defaults !fqdn' 'root ALL=(ALL) ALL' | install -m 440 /dev/stdin "$image/etc/sudoers"
+  printf '%s required pam_permit.so\n' auth account session >"$image/etc/pam.d/sudo"
+  if ((machine == 1)); then cp "$(command -v busybox)" "$image/bin/sh"; else cp "$tree/usr/bin/dash" "$image/bin/sh"; fi
+  succeeds sh -ec 'cd /root/image
+    cp $(which chown sleep socat pkill sudo amtool) bin/
+    cp /usr/bin/nc.openbsd bin/nc
+    cp /usr/bin/prometheus-alertmanager bin/alertmanager
+    cp --parents --dereference --recursive $(ldd bin/* /usr/libexec/sudo/sudoers.so | grep -o "/[^ ]*\.so[^ :]*" | sort -u) \
+      /lib/*/security/pam_permit.so /etc/passwd /etc/group /usr/share/prometheus .
+    install -d -o nobody alertmanager
+    tar --create . | docker import - my-alertmanager'
 }
 
-# Its socat replaces no old socket, it waits for that socket, and it ends in a loop of `wait`.
-waiting_script() {
-  plain_script | script_ending_in '[- ]'
+# Debian's busybox prefers its own nc to the one in the PATH, and that applet has no -z.
+with_real_nc() {
+  sed 's# nc -z# /bin/nc -z#g'
 }
 
 start_proxied_service() {
   install_package
   copy_program socat
   start_haproxy 127.0.0.1 9095
-  succeeds systemd-run sh -c "$(guide_block block:haproxy-old-script | sed -n "s#/run/gossip#$PROXY_SOCKETS#; s/9094/9095/; /^socat/p") wait"
+  succeeds systemd-run sh -c "$(start_script - | sed -n "s#/run/gossip#$PROXY_SOCKETS#; s/9094/9095/; /^socat/p") wait"
   start_service proxied_service_flags
 }
 

@@ -1,19 +1,34 @@
 ---
-- name: Move the cluster, with the guide's lines for a script that drops privileges and exits at once
+- name: Move the cluster, with the guide's lines for a script that starts socat
   hosts: alertmanager
   gather_facts: false
   any_errors_fatal: true
   vars:
     with_leave: ["(?=    # Replace this task)", "{{ blocks['block:ansible-leave'] }}"]
     with_both:
-      - "(?s)(    # Replace this task.*?)(?=        entrypoint:)"
-      - "{{ blocks['block:ansible-leave'] }}\\1{{ blocks['block:ansible-user'] }}"
+      - "(?s)(    # Replace this task.*?)        entrypoint:.*?\n"
+      - "{{ blocks['block:ansible-leave'] }}\\1{{ blocks['block:ansible-script-entrypoint'] }}"
   tasks:
-    - name: Forget the user, so that Alertmanager runs as root
+    - name: Edit a copy of the script, as the guide says # noqa: risky-shell-pipe
+      ansible.builtin.shell:
+        cmd: grep -vE 'socat|nc -z|^trap|wait|^sudo' /etc/alertmanager/start.sh && cat
+        stdin: "{{ blocks['block:haproxy-script-change'] | regex_findall('(?m)^[+](.*)') | join('\n') }}"
+      register: script
+      changed_when: false
+
+    - name: Save it next to the playbook
+      ansible.builtin.copy:
+        content: "{{ script.stdout }}\n"
+        dest: "{{ scratch }}/start-on-overlay.sh"
+        mode: "0644"
+      delegate_to: localhost
+      when: inventory_hostname == 'machine1.example.org'
+
+    - name: Keep the launcher as the entrypoint, so that Alertmanager runs as root
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:
         edit: "{{ with_leave }}"
-        fails_with: set `user` in your task
+        fails_with: start the launcher from the script
         restarts: [1, 2]
 
     - name: Both members have left

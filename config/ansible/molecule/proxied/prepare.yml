@@ -4,10 +4,22 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
+    # With PAM, sudo stays as the command's parent.
+    - name: Configure the image's sudo
+      ansible.builtin.shell: |
+        set -e
+        mkdir -p /root/image/etc/pam.d && cd /root/image
+        printf '%s\n' 'Defaults !fqdn' 'root ALL=(ALL) ALL' >etc/sudoers
+        printf '%s required pam_permit.so\n' auth account session >etc/pam.d/sudo
+        cp --parents /etc/passwd /etc/group .
+      changed_when: true
+
     - name: Prepare the machine
       ansible.builtin.import_tasks: ../shared/tasks/image.yml
       vars:
-        image_programs: /usr/bin/socat /usr/bin/pgrep /usr/bin/pkill /usr/bin/setpriv /usr/bin/sleep
+        image_programs: >-
+          /usr/bin/socat /usr/bin/nc /usr/bin/pgrep /usr/bin/pkill /usr/bin/chown /usr/bin/sleep
+          /usr/bin/sudo /usr/libexec/sudo/sudoers.so /lib/*/security/pam_permit.so
         image_user: 0
 
     - name: Make the key and the certificate of both proxies
@@ -50,13 +62,18 @@
               bind :4002 {{ tls }}
               server member /run/gossip/from-peer-udp
           /etc/alertmanager/start.sh: |
+            #!/bin/sh
+            chown -R nobody /alertmanager
             socat TCP-LISTEN:4000,fork UNIX:/run/gossip/streams &
+            until nc -z 127.0.0.1 4000; do sleep 1; done
             socat -u UDP-RECVFROM:4000,fork UNIX:/run/gossip/datagrams &
+            until nc -zu 127.0.0.1 4000; do sleep 1; done
             socat UNIX-LISTEN:/run/gossip/from-peer-udp,fork UDP4:127.0.0.1:9094 &
-            until socat /dev/null UNIX:/run/gossip/from-peer-udp; do sleep 1; done
-            setpriv --reuid 65534 --regid 65534 --clear-groups /bin/alertmanager "$@" &
+            until nc -zU /run/gossip/from-peer-udp; do sleep 1; done
+            sudo -u nobody /bin/alertmanager "$@" &
+            trap 'kill -HUP $!' HUP
             trap 'kill $!; exit 0' TERM
-            wait
+            while true; do wait; done
 
     - name: Start HAProxy
       ansible.builtin.shell: install -d -o nobody /run/gossip && systemctl restart haproxy

@@ -12,8 +12,8 @@
       set -eo pipefail
       systemctl start docker
       programs='/bin/sh {{ image_programs | default('') }}'
-      mkdir /root/image && cd /root/image
-      cp --parents -Lr $(ldd /usr/bin/prometheus-alertmanager $programs | grep -o '/lib[^ ]*' | sort -u) \
+      mkdir -p /root/image && cd /root/image
+      cp --parents -Lr $(ldd /usr/bin/prometheus-alertmanager $programs | grep -oP '\s\K/\S+' | sort -u) \
         $programs /usr/share/prometheus .
       install -D /usr/bin/prometheus-alertmanager bin/alertmanager
       install -d -o nobody alertmanager

@@ -27,7 +27,8 @@
       ansible.builtin.fail:
         msg: >-
           Alertmanager runs as uid {{ _hushwire_report.member.uid }}, which hushwire_strict does not name.
-          If it had another user before, such as from a script that dropped privileges, set `user` in your task to that one.
+          If it had another user before, restore your task's `user`, or start the launcher from the script that dropped privileges:
+          see "Behind HAProxy and socat" in the Ansible guide.
           Otherwise, add this uid to hushwire_strict. Then repeat the run.
       when: _hushwire_report.strict.misses_member
 
