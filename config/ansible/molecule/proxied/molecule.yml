@@ -18,3 +18,4 @@ scenario:
     - converge
     - verify
     - verify rollback.yml
+    - verify switch.yml

@@ -16,11 +16,11 @@
         - given: {hushwire_container: misspelled}
           said: [No such container]
         - given: {hushwire_strict: 65534, hushwire_entrypoint: []}
-          said: [must include 1001, set hushwire_entrypoint]
+          said: [must include 1001, playbook.yml has refused, set hushwire_entrypoint]
         - given: {hushwire_entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]}
           said: [with --version, cannot run /bin/alertmanager]
         - given: {}
-          said: ["did not stop cleanly on machine2.example.org:"]
+          said: ["did not stop cleanly on machine2.example.org:", The stopped members run again]
       when: inventory_hostname == 'machine1.example.org'
 
     - name: All members run, without strict

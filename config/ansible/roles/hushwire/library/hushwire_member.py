@@ -4,7 +4,7 @@ step=observe  changes nothing
 step=prepare  installs or updates the launcher for a container, and tries the command that it will get
 step=hold     stops it, and keeps a reboot or a restart policy from starting it
 step=export   returns the state that a held member has saved
-step=resume   starts a held member as it was, and releases it
+step=resume   starts a held member as it was, releases it, and waits for its API
 step=attach   runs it through the launcher, on its current address and with the required peers
 step=release  gives a held member its start at boot, or its restart policy, back
 
@@ -174,6 +174,22 @@ class Member:
     def remember(self, value: str) -> None:
         if not HELD.exists():
             HELD.write_text(value)
+
+    def process(self) -> Process:
+        raise NotImplementedError
+
+    def comes_up(self, needs_launcher: bool) -> bool:
+        """Returns true once Alertmanager's API listens. A container can be up while its script hangs."""
+        end = time.monotonic() + START_TIMEOUT
+        process = self.process()
+        while process.pid and time.monotonic() < end:
+            port = port_of(process.words, "--web.listen-address", "9093")
+            listeners = self.run("nsenter", f"-t{process.pid}", "-n", "ss", "-Hltn", f"sport = :{port}", check=False)
+            if listeners and (process.is_launched or not needs_launcher):
+                return True
+            time.sleep(0.5)
+            process = self.process()
+        return False
 
     def host(self) -> str:
         return "localhost"
@@ -419,7 +435,8 @@ class Container(Member):
         if not self.has_launcher and self.new_command() == self.old_command():
             return (
                 f"{self.name} starts with {self.old['Path']}, which hides Alertmanager from the launcher. "
-                "In a shell line, put `exec` before the binary, and deploy that to one member at a time. "
+                "Unless playbook.yml has refused these members, run that instead. Otherwise: "
+                "in a shell line, put `exec` before the binary, and deploy that to one member at a time. "
                 "For a script, set hushwire_entrypoint to one that starts Alertmanager through the launcher."
             )
         # A held member was checked while it ran, and showed all of its flags.
@@ -634,15 +651,8 @@ class Container(Member):
         return host
 
     def wait_for_api(self) -> None:
-        end = time.monotonic() + START_TIMEOUT
-        while time.monotonic() < end and self.inspect()["State"]["Status"] == "running":
-            process = self.process()
-            port = port_of(process.words, "--web.listen-address", "9093")
-            listeners = self.run("nsenter", f"-t{process.pid}", "-n", "ss", "-Hltn", f"sport = :{port}", check=False)
-            if process.is_launched and listeners:
-                return
-            time.sleep(0.5)
-        raise Failure(f"{self.name} does not come up on the overlay.")
+        if not self.comes_up(needs_launcher=True):
+            raise Failure(f"{self.name} does not come up on the overlay.")
 
 
 def post(path: str, body: dict[str, Any]) -> bytes:
@@ -747,7 +757,9 @@ def main() -> None:
         if step == "export":
             module.exit_json(changed=False, saved=member.saved())
         changed = take_step(member, step, module.check_mode)
-        module.exit_json(changed=changed, unsaved=member.unsaved() if step == "hold" else [], **describe(member))
+        unsaved = member.unsaved() if step == "hold" else []
+        is_down = step == "resume" and changed and not module.check_mode and not member.comes_up(needs_launcher=False)
+        module.exit_json(changed=changed, unsaved=unsaved, is_down=is_down, **describe(member))
     except Failure as failure:
         module.fail_json(msg=str(failure))
 

@@ -89,14 +89,22 @@
       hushwire_member:
         step: "{{ 'resume' if 'was_killed' in _hushwire_member else 'release' }}"
         member: "{{ _hushwire_arguments }}"
+      register: _hushwire_resumed
 
     - name: Refuse a switch that would lose the silences
+      vars:
+        down: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('_hushwire_resumed.is_down')
+          | map(attribute='inventory_hostname') | list }}"
       ansible.builtin.fail:
         msg: >-
           Alertmanager did not stop cleanly on {{ killed | join(', ') }}: it must exit with status 0,
           and its files `silences` and `nflog` must be newer than the stop.
-          On {{ _hushwire_best }}, that would lose the only copy. The stopped members run again.
-          A script must start Alertmanager with `exec`, or pass the signal on and `wait` for it.
+          On {{ _hushwire_best }}, that would lose the only copy.
+          {% if down %}Alertmanager is still down on {{ down | join(', ') }}, so read its log.
+          If socat reports that a socket exists, delete that socket, and restart the container.
+          {% else %}The stopped members run again.
+          {% endif %}Unless playbook.yml has refused these members, run that instead: a rolling restart needs no saved state.
+          Otherwise, a script must start Alertmanager with `exec`, or pass the signal on and `wait` for it.
           Fix that, deploy it to one member at a time, and repeat the run.
 
 # A script that exits too early races with Alertmanager, so these good stops prove nothing about the next one.
