@@ -24,6 +24,27 @@
       delegate_to: localhost
       when: inventory_hostname == 'machine1.example.org'
 
+    - name: Hide /opt from the second machine's new containers, as a snap does
+      ansible.builtin.shell: |
+        set -e
+        mkdir -p /run/systemd/system/containerd.service.d
+        printf '[Service]\nTemporaryFileSystem=/opt:ro\n' >/run/systemd/system/containerd.service.d/snap.conf
+        systemctl daemon-reload
+        systemctl restart containerd
+      changed_when: true
+      when: inventory_hostname == 'machine2.example.org'
+
+    - name: The trial run fails, while all old members still run
+      ansible.builtin.import_tasks: ../shared/tasks/run.yml
+      vars:
+        edit: "{{ with_both }}"
+        fails_with: /opt/hushwire
+
+    - name: Show /opt again
+      ansible.builtin.shell: rm -r /run/systemd/system/containerd.service.d && systemctl daemon-reload && systemctl restart containerd
+      changed_when: true
+      when: inventory_hostname == 'machine2.example.org'
+
     - name: Keep the launcher as the entrypoint, so that Alertmanager runs as root
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:
