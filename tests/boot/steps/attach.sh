@@ -485,7 +485,8 @@ service_storage() {
   storage_is '✓ it can write' /srv/link BindPaths=/srv/own:/srv/data
   storage_is '✓ it can write' /srv/own PrivateUsers=yes
   storage_is '✓ version' /srv/data AmbientCapabilities=CAP_DAC_OVERRIDE
-  has_not_said storage
+  has_not_said 'write its storage'
+  said 'unknown: its storage'
   storage_is ReadWritePaths= /srv/own ProtectSystem=strict
   storage_is '✓ it can write' /srv/own ProtectSystem=strict ReadWritePaths=/srv/own
 
@@ -493,6 +494,13 @@ service_storage() {
   succeeds sh -ec "rm /srv/data/*; $(grep '^ *chown ' "$work/said")"
   waits_for_offer '✓ it can write'
   is_member
+
+  # Nothing has enabled this unit.
+  said 'am.service is not enabled, so it stays down after a reboot'
+  succeeds sh -ec "$(tr -s ' \n' ' ' <"$work/said" | grep --only-matching 'systemctl enable [^`]*')"
+  waits_for_offer 'am.service does not restart it after a crash'
+  has_not_said 'not enabled'
+
   succeeds systemctl stop am
   succeeds test -s /srv/data/silences
 }

@@ -14,6 +14,7 @@ docker_new_cluster() {
   type_on 2 block:docker-check
   type_on 1 block:docker-check
   shows block:docker-checked
+  on_each is_healthy block:healthy-summary
   on_each logs_no_warning
 
   start_prometheus 2
@@ -136,6 +137,7 @@ docker_live_cluster() {
   use_machine 2 && move_project_as_printed
   add_strict
   check_docker_cluster
+  use_machine 2 && is_healthy block:healthy-summary
 
   on_each reboot_member
   update_container
@@ -152,6 +154,7 @@ compose_live_cluster() {
   on_each move_project
   add_strict
   check_docker_cluster
+  on_each is_healthy block:healthy-summary
   silences_survive_replacing_all 'docker compose up --detach'
   type_in 'docker compose stop alertmanager; docker system prune --force; docker compose up --detach'
   type_in "$(guide_block block:docker-joined)"

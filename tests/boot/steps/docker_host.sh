@@ -302,6 +302,9 @@ container_files() {
   succeeds hushwire attach docker:alertmanager
   sed 's/restart: always/restart: unless-stopped/; /stop_signal/d' config/docker/compose.yml | deploy
   is_whole_within 60
+  waits_for_offer '! container alertmanager has the restart policy unless-stopped'
+  said 'and no stop signal'
+  said 'next start: its container can stay down after a crash or a reboot'
   # The upgrade page's steps also help after a reload.
   succeeds docker kill --signal HUP alertmanager
   guide_block block:restart-settings >"$work/settings"
@@ -310,8 +313,9 @@ container_files() {
   returns_after_sighup
 
   type_in 'echo "# An edit in place." >>alertmanager.yml'
-  waits_for_offer '✓ it can write its storage'
-  has_not_said 'was replaced'
+  waits_for_offer 'next start:  no risk found'
+  said '✓ it can write its storage'
+  has_not_said 'was replaced' 'restart policy' 'stop signal'
 
   for backup in '' .bak; do
     type_in "sed -i$backup '\$a # Edited$backup.' alertmanager.yml"

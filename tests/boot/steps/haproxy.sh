@@ -20,6 +20,7 @@ haproxy_cluster() {
   add_strict
   remove_proxies
   type_on_each block:docker-check
+  on_each is_healthy block:healthy-summary
 
   on_each shares_new_silence
   nothing_is_lost

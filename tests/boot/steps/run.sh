@@ -95,6 +95,7 @@ run_new_cluster() {
   with_two_machines
   on_each with_shipped_file run.yml
   start_new_pod_cluster
+  on_each pod_is_healthy
   on_each has_clean_log
 
   use_machine 1
@@ -245,6 +246,7 @@ podman_new_cluster() {
   with_two_machines
   on_each with_shipped_file run.container
   start_new_pod_cluster
+  on_each pod_is_healthy
   on_each has_clean_log
   use_machine 1
   upgrades

@@ -114,6 +114,7 @@ with_sidecars() {
   on_each with_shipped_file alertmanager-owns.yml
   on_each build_hushwire_image "$1"
   start_new_pod_cluster
+  on_each pod_is_healthy
   on_each install_sidecar_unit
 }
 

@@ -10,7 +10,7 @@ standalone_cluster() {
   on_each terminal_shows run 'Alertmanager joins the overlay'
   type_on_each block:standalone-check
   said 'joined: machine1'
-  on_each type_in 'hushwire doctor'
+  on_each is_healthy block:standalone-summary
   start_prometheus 2
   start_alerts
   nothing_is_lost

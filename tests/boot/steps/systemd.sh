@@ -40,6 +40,7 @@ quick_start() {
   terminal_delay=10 type_on_each block:quick-start-start
   type_on_each block:quick-start-attach
   passes_doctor
+  on_each is_healthy block:healthy-summary
   # The first member also dials the old address of the second, where strict refuses it.
   expected_warnings="$MIDWAY|strict blocks its gossip" prints_no_warning
   no_payload

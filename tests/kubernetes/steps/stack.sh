@@ -10,6 +10,14 @@ new_stack() {
   guide block:kubernetes-new-stack
   check_result
   until_true each sees 2
+  until_true is_healthy
+}
+
+# doctor has no warning, and ends with the guide's summary.
+is_healthy() {
+  local output
+  output=$(guide_part block:kubernetes-check doctor) && echo "$output" &&
+    [[ $output == *"$(guide_block block:kubernetes-summary)" && $output != *' ! '* ]]
 }
 
 # The image sets no PATH, but containerd adds one.

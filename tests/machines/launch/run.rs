@@ -390,7 +390,7 @@ fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
             // A directory that is not there is no fault. Alertmanager creates it while it starts.
             host.doctor_says("✓ version");
             machine.run("mv", &["/run/home/data", "/run/home/gone"]);
-            assert!(!host.hushwire("doctor", &[]).1.contains("storage"));
+            assert!(!host.hushwire("doctor", &[]).1.contains("write its storage"));
             machine.run("mv", &["/run/home/gone", "/run/home/data"]);
         }
         run.terminate(seconds(20));

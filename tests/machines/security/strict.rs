@@ -502,5 +502,6 @@ fn doctor_claims_protection_only_while_no_plaintext_flows() {
         let about_it = said.split_once(&format!("member 192.0.2.2:{port}")).unwrap_or_default().1;
         let about_it = about_it.split('✗').next().unwrap_or_default();
         assert_eq!(about_it.contains("strict blocks"), is_blocked, "{strict}: {said}");
+        assert!(!said.contains("encrypted:   yes"), "{strict}: {said}");
     }
 }

@@ -173,7 +173,7 @@ fn listed_peers(config: &Config, daemon: &Daemon, local: &Local<'_>) -> Result<(
             .find(|machine| machine.label() == name)
             .and_then(|machine| machine.report.as_ref());
         match report {
-            None => return Err(Unknown(format!("{name} has sent no report"))),
+            None => return Err(Unknown(format!("{name} has sent no report; try again, or run this there"))),
             Some(report) if !report.attached => {
                 return Err(Unknown(format!("the interface is not up on {name}")));
             }
