@@ -129,10 +129,8 @@ fn member_that_the_file_lacks_is_not_encrypted() {
     let capture = Capture::start(lab.machine(1), "eth0");
     let _members = Alertmanager::start_all(&lab, &tunnels);
     let said = summarized(&tunnels[0], MEMBERS, "3 of 2");
-    assert_says(
-        &answer(&said, ENCRYPTED),
-        "unknown; 10.99.0.3:9094 is still listed outside the overlay",
-    );
+    assert_says(&answer(&said, ENCRYPTED), "unknown; 10.99.0.3:9094 is listed outside the overlay");
+    summarized(&tunnels[1], ENCRYPTED, "unknown; the file on machine1 lacks machine3");
     let third = IpAddr::from([10, 99, 0, 3]);
     assert!(capture.stop().packets.iter().any(|(_, to, _)| *to == third), "nothing has leaked");
 }

@@ -9,6 +9,7 @@ use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member, Stray, StrayState, StrictRule};
 use crate::doctor::facts::host::Table;
 use crate::doctor::facts::{Daemon, Facts, Observations};
+use crate::health::cluster::Machine;
 use crate::text;
 
 /// Why the answer is not `yes`.
@@ -108,7 +109,9 @@ fn strays(strays: &[Stray], has_tls: bool) -> Result<(), Objection> {
     let name = stray.label();
     Err(Unknown(match stray.state {
         StrayState::Gone => {
-            format!("{name} is still listed outside the overlay, and does not answer")
+            format!(
+                "{name} is listed outside the overlay, and does not answer; gossip to it may be plaintext"
+            )
         }
         _ if has_tls || stray.state == StrayState::Tls => {
             format!("{name} gossips over TLS, outside the overlay")
@@ -167,13 +170,17 @@ fn listed_peers(config: &Config, daemon: &Daemon, local: &Local<'_>) -> Result<(
         return Err(if listed.contains(name) { No(reason) } else { Unknown(reason) });
     }
 
-    for name in listed {
+    for name in &listed {
         let mut machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
         let report = machines
-            .find(|machine| machine.label() == name)
+            .find(|machine| machine.label() == *name)
             .and_then(|machine| machine.report.as_ref());
         match report {
-            None => return Err(Unknown(format!("{name} has sent no report; try again, or run this there"))),
+            None => {
+                return Err(Unknown(format!(
+                    "{name} has sent no report; try again, or run this there"
+                )));
+            }
             Some(report) if !report.attached => {
                 return Err(Unknown(format!("the interface is not up on {name}")));
             }
@@ -186,6 +193,21 @@ fn listed_peers(config: &Config, daemon: &Daemon, local: &Local<'_>) -> Result<(
                 return Err(unknown("the running hushwire is older than this command"));
             }
             Some(_) => {}
+        }
+    }
+    know_each_other(daemon, &listed)
+}
+
+/// Requires that no listed member's file lacks another's machine. Gossip for an address that is
+/// not in the file leaves by the default route.
+fn know_each_other(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> {
+    let machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
+    let members: Vec<_> =
+        machines.filter(|machine| listed.iter().any(|name| name == machine.label())).collect();
+    for one in &members {
+        let is_lacking = |other: &&&Machine| other.public_key != one.public_key && one.lacks(other);
+        if let Some(other) = members.iter().find(is_lacking) {
+            return Err(Unknown(format!("the file on {} lacks {}", one.label(), other.label())));
         }
     }
     Ok(())
@@ -304,7 +326,7 @@ mod tests {
             (|scene| scene.member().state = State::Hung, "does not respond"),
             (|scene| scene.move_member_to(None), "no Alertmanager is on the overlay"),
             (|scene| scene.seen.host.table = Table::Denied, "lacks the privileges"),
-            (|scene| scene.add_stray("192.0.2.2:9094", StrayState::Gone), "still listed"),
+            (|scene| scene.add_stray("192.0.2.2:9094", StrayState::Gone), "does not answer"),
             (
                 |scene| scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.9:9094"]),
                 "not in the file",
@@ -320,6 +342,23 @@ mod tests {
             let answer = after(change).summary.encrypted;
             assert!(answer.starts_with("unknown; ") && answer.contains(reason), "{answer}");
         }
+    }
+
+    #[test]
+    fn member_whose_file_lacks_another_may_leak() {
+        let mut scene = Scene::healthy();
+        let machines = &mut scene.cluster().cluster.machines;
+        let mut third = Machine { public_key: "C".into(), ..machines[1].clone() };
+        third.name = Some("machine3".into());
+        third.report.as_mut().unwrap().configuration += 1;
+        machines.push(third);
+
+        let daemon = scene.facts.daemon.as_ref().unwrap();
+        assert!(know_each_other(daemon, &["machine2".into()]).is_ok());
+        assert!(matches!(
+            know_each_other(daemon, &["machine2".into(), "machine3".into()]),
+            Err(Unknown(reason)) if reason == "the file on machine2 lacks machine3"
+        ));
     }
 
     #[test]
