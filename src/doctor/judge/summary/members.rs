@@ -10,8 +10,6 @@ use crate::doctor::facts::cluster_view::ClusterView;
 use crate::doctor::facts::{Facts, Observations};
 use crate::text;
 
-const TWICE: &str = "so alerts can page twice";
-
 pub(super) fn answer(
     facts: &Facts,
     config: &Config,
@@ -28,19 +26,17 @@ pub(super) fn answer(
     // Without a cluster, it lists not even itself.
     let count = listed.len().max(1);
     let expected = config.member_count();
-    let problem = match missing(config, seen, local, count) {
-        Some(missing) => Some(format!("{missing}, {TWICE}")),
-        None if count > expected => {
-            Some("an entry is stale or unknown, so pages can be late".to_owned())
-        }
-        None => {
-            broken_gossip(facts, config, seen, local).map(|problem| format!("{problem}, {TWICE}"))
-        }
-    };
-    match problem {
-        Some(problem) => format!("{count} of {expected}; {problem}"),
-        None => format!("{count} of {expected}"),
+    let missing = missing(config, seen, local, count);
+    let is_one_stale = count > expected || count == expected && missing.is_some();
+
+    let mut answer = format!("{count} of {expected}");
+    if let Some(problem) = missing.or_else(|| broken_gossip(facts, config, seen, local)) {
+        answer += &format!("; {problem}, so alerts can page twice");
     }
+    if is_one_stale {
+        answer += "; it lists a stale or unknown member, so pages can be late";
+    }
+    answer
 }
 
 /// Says which members are missing, or how many if the entries outside the overlay hide that.
@@ -133,10 +129,18 @@ mod tests {
         assert_eq!(listing(&BOTH, |_| ()), "2 of 2");
         assert_eq!(listing(&BOTH[..1], |_| ()), alone);
         assert_eq!(listing(&[], |_| ()), alone);
-        assert!(listing(&[BOTH[0]; 2], |_| ()).starts_with("2 of 2; machine2 is missing"));
-        assert!(
-            listing(&[BOTH[0], BOTH[1], BOTH[1]], |_| ()).starts_with("3 of 2; an entry is stale")
+    }
+
+    #[test]
+    fn stale_member_hides_no_other_problem() {
+        let stale = "it lists a stale or unknown member, so pages can be late";
+        let three = [BOTH[0], BOTH[1], BOTH[1]];
+        assert_eq!(listing(&three, |_| ()), format!("3 of 2; {stale}"));
+        assert_eq!(
+            listing(&[BOTH[0]; 2], |_| ()),
+            format!("2 of 2; machine2 is missing, so alerts can page twice; {stale}")
         );
+        assert!(listing(&three, Scene::cut_tunnel).contains("gossip with machine2 fails"));
     }
 
     #[test]
