@@ -60,7 +60,8 @@ pub(super) fn drop_in(facts: &Facts, containers: &Containers) -> Option<Check> {
         "{unit}.service {problem} the drop-in container.conf, so it cannot put the interface into {netns}"
     );
     let fix = format!("run {}", attach_command(netns, facts.config.as_ref()?));
-    Some(Check::failed_here(Cause::NoDropIn, &message).with_fix(fix))
+    let risk = "hushwire cannot start, so Alertmanager runs alone";
+    Some(Check::failed_here(Cause::NoDropIn, &message).with_fix(fix).with_risk(risk))
 }
 
 /// Returns the Alertmanagers that gossip outside the overlay, while no container has the interface.
@@ -226,9 +227,7 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
             return Some(mistake(&message, mount(LAUNCHER_DIRECTORY)));
         }
         if setup.lacks_launcher {
-            let followed = config.interface.netns.as_ref().map(ToString::to_string);
-            let command =
-                attach_command(&followed.unwrap_or_else(|| format!("docker:{name}")), config);
+            let command = reattach_command(name, config);
             let message = format!("container {name} cannot start: the host has no {LAUNCHER}");
             return Some(mistake(
                 &message,
@@ -265,6 +264,12 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
     })
 }
 
+/// Returns the command that installs the launcher again for the member's container.
+fn reattach_command(name: &str, config: &Config) -> String {
+    let followed = config.interface.netns.as_ref().map(ToString::to_string);
+    attach_command(&followed.unwrap_or_else(|| format!("docker:{name}")), config)
+}
+
 /// Returns findings about a working member's container that could cause trouble at its next boot,
 /// stop or replacement.
 fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
@@ -276,6 +281,15 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
     };
 
     let mut risks = Vec::new();
+    let needs_launcher =
+        member.mounts_launcher && member.launcher.as_deref() == Some(Path::new(LAUNCHER));
+    if needs_launcher && setup.lacks_launcher {
+        risks.push(
+            warning(&format!("starts through {LAUNCHER}, which the host no longer has"))
+                .with_fix(format!("run {}", reattach_command(name, config)))
+                .with_risk("its container cannot start again without the launcher"),
+        );
+    }
     if let Some(file) = &setup.example_configuration {
         let problem =
             format!("runs with the image's own {}, which pages nobody", shell::quote(file));

@@ -93,7 +93,7 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
         checks.push(file(facts, loaded, host));
         checks.extend(conflicts(facts, status));
         if let Some(unit) = &host.disabled_unit {
-            let risk = "hushwire is not enabled, so after a reboot it pages on its own";
+            let risk = "hushwire is not enabled, so after a reboot Alertmanager runs alone";
             checks.push(Check::warning(Cause::NotEnabled, unit).with_risk(risk));
         }
         checks.extend(

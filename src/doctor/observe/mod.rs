@@ -27,6 +27,7 @@ use std::thread;
 
 use super::facts::alertmanager::{Alertmanager, Member, State};
 use super::facts::cluster_view::ClusterView;
+use super::facts::startup::Startup;
 use super::facts::tunnels::Tunnels;
 use super::facts::{Daemon, Facts, Observations};
 use crate::alertmanager::live_cluster;
@@ -47,6 +48,10 @@ pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
     };
     seen.supervisor = supervisor::inspect(facts, &seen.alertmanager);
     seen.hung_programs = command::hung_programs();
+    if seen.hung_programs.iter().any(|program| program == "systemctl") {
+        // Its silence is no evidence that a unit is missing.
+        seen.startup = Startup::Unknown;
+    }
     seen
 }
 

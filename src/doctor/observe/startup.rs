@@ -103,9 +103,10 @@ fn describe(unit: &Settings) -> Option<Unit> {
         Some("disabled" | "enabled-runtime" | "linked" | "indirect") => Boot::Disabled,
         _ => Boot::NotInstalled,
     };
-    // A unit that has only started a container does not notice its exit.
+    // A unit that has only started a container does not notice its exit. A panic in Go is an
+    // ordinary exit with status 2, which `on-abnormal` and `on-abort` ignore.
     let restarts = unit.value("MainPID") != Some("0")
-        && !matches!(unit.value("Restart")?, "no" | "on-success" | "on-watchdog");
+        && matches!(unit.value("Restart")?, "always" | "on-failure");
     Some(Unit { name: unit.value("Id")?.to_owned(), boot, restarts: Some(restarts) })
 }
 

@@ -32,7 +32,7 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
         encrypted: encrypted::answer(facts, config, seen, &local),
         members: members::answer(facts, config, seen, &local),
         next_start: match config.interface.has_alertmanager {
-            true => next_start::answer(seen, checks),
+            true => next_start::answer(facts, seen, checks),
             false => next_start::without_member(checks),
         },
     }

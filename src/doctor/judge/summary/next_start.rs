@@ -1,17 +1,18 @@
 //! Answers whether this member comes back, with its silences, after a crash or a reboot.
 
 use super::super::check::Check;
-use crate::doctor::facts::Observations;
+use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Access, Files, Member};
-use crate::doctor::facts::startup::Startup;
+use crate::doctor::facts::startup::{OwnedContainer, Startup, Unit};
+use crate::doctor::facts::{Facts, Observations};
 use crate::text;
 
-pub(super) fn answer(seen: &Observations, checks: &[Check]) -> String {
+pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> String {
     let mut risks = risks(checks);
     let mut unknown = Vec::new();
     match restart(&seen.startup) {
-        Restart::Checked => {}
-        Restart::Never(unit) => risks.push(format!("{unit} does not restart it after a crash")),
+        Restart::Known => {}
+        Restart::Risky(risk) => risks.push(risk),
         Restart::Unknown => unknown.push("its restart policy"),
     }
 
@@ -24,6 +25,8 @@ pub(super) fn answer(seen: &Observations, checks: &[Check]) -> String {
         risks.push("its storage does not respond".to_owned());
     } else if !files.is_some_and(is_storage_checked) {
         unknown.push("its storage");
+    } else if has_unseen_volumes(facts, seen) {
+        unknown.push("whether its storage persists");
     }
 
     let has_metrics = listening
@@ -54,34 +57,54 @@ fn risks(checks: &[Check]) -> Vec<String> {
     risks
 }
 
-enum Restart<'a> {
+enum Restart {
     /// Something restarts it, or a check says that nothing does.
-    Checked,
-    /// This unit leaves it down after a crash. That may be intended, so it has no check.
-    Never(&'a str),
+    Known,
+    /// Its unit leaves it down after a crash. That may be intended, so it has no check.
+    Risky(String),
     Unknown,
 }
 
-fn restart(startup: &Startup) -> Restart<'_> {
-    let (unit, is_restarted_by_engine) = match startup {
-        Startup::Unknown => return Restart::Unknown,
-        Startup::Service(unit) => (unit, false),
-        Startup::Container(container) => match &container.unit {
-            Some(unit) => (unit, container.restarts()),
-            None if container.details.is_orchestrated() => return Restart::Checked,
-            // Only an optional unit of podman applies a restart policy at a boot.
-            None if container.is_podman => return Restart::Unknown,
-            None if container.details.service().is_some() => return Restart::Checked,
-            None if container.restarts() && container.starts_at_boot() => return Restart::Checked,
-            None => return Restart::Unknown,
-        },
-    };
+fn restart(startup: &Startup) -> Restart {
+    match startup {
+        Startup::Unknown => Restart::Unknown,
+        Startup::Service(unit) => restart_by_unit(unit),
+        Startup::Container(container) => restart_of_container(container),
+    }
+}
+
+fn restart_by_unit(unit: &Unit) -> Restart {
     match unit.restarts {
-        _ if is_restarted_by_engine => Restart::Checked,
-        Some(true) => Restart::Checked,
-        Some(false) => Restart::Never(&unit.name),
+        Some(true) => Restart::Known,
+        Some(false) => Restart::Risky(format!("{} does not restart it after a crash", unit.name)),
         None => Restart::Unknown,
     }
+}
+
+fn restart_of_container(container: &OwnedContainer) -> Restart {
+    let details = &container.details;
+    match &container.unit {
+        Some(_) if container.restarts() => Restart::Known,
+        Some(unit) if unit.restarts == Some(false) && details.has_restart_policy() => Restart::Risky(
+            "its container has no stop signal, so it can stay down after a crash that follows a \
+             reload by SIGHUP"
+                .to_owned(),
+        ),
+        Some(unit) => restart_by_unit(unit),
+        None if details.is_orchestrated() => Restart::Known,
+        // Only an optional unit of podman applies a restart policy at a boot.
+        None if container.is_podman => Restart::Unknown,
+        None if details.service().is_some() => Restart::Known,
+        None if container.restarts() && container.starts_at_boot() => Restart::Known,
+        None => Restart::Unknown,
+    }
+}
+
+/// Returns true if the member is in a container whose mounts no rule has checked.
+fn has_unseen_volumes(facts: &Facts, seen: &Observations) -> bool {
+    let is_in_container = matches!(seen.startup, Startup::Container(_))
+        || facts.deployment == Deployment::Run { in_container: true };
+    is_in_container && seen.containers.member().is_none()
 }
 
 fn is_storage_checked(files: &Files) -> bool {
@@ -95,13 +118,14 @@ mod tests {
     use super::super::super::scene::{Scene, after, details, unit};
     use super::*;
     use crate::doctor::facts::alertmanager::Storage;
-    use crate::doctor::facts::startup::{Boot, OwnedContainer, Unit};
+    use crate::doctor::facts::startup::Boot;
 
     fn answer(change: impl FnOnce(&mut Scene)) -> String {
         after(change).summary.next_start
     }
 
     fn in_container(scene: &mut Scene, changes: serde_json::Value, is_podman: bool) {
+        scene.container();
         let container = OwnedContainer { details: details(changes), unit: None, is_podman };
         scene.seen.startup = Startup::Container(Box::new(container));
     }
@@ -111,7 +135,14 @@ mod tests {
         assert_eq!(answer(|_| ()), "no risk found");
         assert_eq!(answer(|scene| in_container(scene, json!({}), false)), "no risk found");
 
-        let cases: [(fn(&mut Scene), &str); 7] = [
+        let cases: [(fn(&mut Scene), &str); 8] = [
+            (
+                |scene| {
+                    in_container(scene, json!({}), false);
+                    scene.seen.containers.setup = None;
+                },
+                "whether its storage persists",
+            ),
             (|scene| scene.seen.startup = Startup::Unknown, "its restart policy"),
             (|scene| in_container(scene, json!({}), true), "its restart policy"),
             (
@@ -135,7 +166,18 @@ mod tests {
 
     #[test]
     fn each_risk_is_named() {
-        let cases: [(fn(&mut Scene), &str); 10] = [
+        let cases: [(fn(&mut Scene), &str); 12] = [
+            (|scene| scene.setup().lacks_launcher = true, "its container cannot start again"),
+            (
+                |scene| {
+                    scene.seen.startup = Startup::Container(Box::new(OwnedContainer {
+                        details: details(json!({"Config": {"StopSignal": ""}})),
+                        unit: Some(Unit { restarts: Some(false), ..unit(Boot::Starts) }),
+                        is_podman: false,
+                    }))
+                },
+                "its container has no stop signal",
+            ),
             (
                 |scene| scene.metrics().has_refused_reload = true,
                 "the configuration that it refused",
