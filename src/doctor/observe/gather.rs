@@ -92,8 +92,8 @@ impl Sources<'_> {
     }
 }
 
-/// Returns hushwire's file or state directory if its file system does not respond. Nearly every
-/// probe needs one of them.
+/// Returns hushwire's file, state directory or key file if its file system does not respond. Nearly
+/// every probe needs one of them.
 pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option<PathBuf> {
     let last_good = LastKnownGood::of(config, state_directory);
     let is_hung = |path: &PathBuf| {
@@ -101,7 +101,16 @@ pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option
         // Unlike a file's attributes, this is never cached, and it does not drain a pipe.
         parallel::within(files::TIMEOUT, move || rustix::fs::statfs(&path).is_ok()).is_none()
     };
-    [config, last_good.path()].map(Path::to_owned).into_iter().find(is_hung)
+    let own = [config, last_good.path()].map(Path::to_owned);
+    // A pipe can be read only once.
+    let keys = || config.is_file().then(|| key_files(config)).into_iter().flatten();
+    own.into_iter().find(is_hung).or_else(|| keys().find(is_hung))
+}
+
+/// Returns the key files that a configuration names. Another check reports the errors of the file.
+fn key_files(path: &Path) -> Vec<PathBuf> {
+    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    parsed.map(|config| config.key_files.all).unwrap_or_default()
 }
 
 /// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings
@@ -116,10 +125,7 @@ fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<Warning> 
 
 /// Returns why the systemd service cannot read a configuration or its keys.
 fn unreadable_for_service(path: &Path) -> Vec<Warning> {
-    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
-    // Another check reports the errors of the file.
-    let key_files = parsed.map(|config| config.key_files.all).unwrap_or_default();
-    sandbox::obstacles(path, &key_files)
+    sandbox::obstacles(path, &key_files(path))
         .into_iter()
         .map(|obstacle| Warning::other(obstacle.text))
         .collect()

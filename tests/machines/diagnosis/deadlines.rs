@@ -1,12 +1,13 @@
 //! `hushwire doctor` ends, and says what it has skipped, if a file server or a program hangs.
 
+use std::fs;
 use std::path::Path;
 
 use crate::support::doctor::{answer, assert_says, healthy, summarized};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::process::{Process, fake_program};
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel};
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
 /// Covers a directory with a FUSE mount that nobody serves, which blocks like a dead file server.
@@ -46,6 +47,21 @@ fn own_state_on_a_dead_file_server_is_named() {
         &format!("the file system of {}", state.path().display()),
     );
     assert_says(&answer(&String::from_utf8_lossy(&output.stdout), "encrypted:"), "unknown");
+}
+
+#[test]
+fn key_on_a_dead_file_server_is_named() {
+    let lab = Lab::new(1);
+    let (files, keys) = (Scratch::new("files"), Scratch::new("keys"));
+    let key = keys.path().join("private.key").display().to_string();
+    let head = format!("[interface]\nprivate_key_file = {key:?}");
+    let config = files.path().join("hushwire.toml");
+    fs::write(&config, shared_file(&head, &Identity::all(1, Family::V4, &[Family::V4]))).unwrap();
+    let _server = hang(lab.machine(1), keys.path());
+
+    let output =
+        lab.machine(1).attempt(HUSHWIRE, &["doctor", "--config", config.to_str().unwrap()]);
+    assert_says(&String::from_utf8_lossy(&output.stderr), &format!("the file system of {key}"));
 }
 
 #[test]
