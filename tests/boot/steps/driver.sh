@@ -84,6 +84,7 @@ driver_quick_restart() {
   no_plaintext
   add_strict
   type_on_each block:docker-check
+  on_each is_healthy block:driver-summary
   nothing_is_lost
 
   add_silence moved
