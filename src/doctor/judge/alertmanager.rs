@@ -66,7 +66,10 @@ impl Section<'_> {
 
     /// Returns the one failure for a member that does not listen on the overlay.
     fn absence(&self, next_step: Option<&NextStep>) -> Check {
-        if let Some(launch) = &self.seen.alertmanager.launch {
+        // A sidecar that shares the member's PID namespace can see the first deploy's `--migrate`.
+        if let Some(launch) = &self.seen.alertmanager.launch
+            && !(matches!(launch, Launch::Migrating(_)) && self.may_be_first_deploy())
+        {
             return launch_failure(self.facts, self.seen, launch);
         }
 

@@ -1,7 +1,7 @@
 //! Turns observations into checks, without I/O.
 //!
 //! Each rule states what was observed, and names a cause only if there is evidence for it. A probe
-//! that could not run is never reported as passed. No rule edits another's check: [`precedence`]
+//! that could not run is never reported as passed. No rule hides another's failure: [`precedence`]
 //! has the one table of which failure explains or excuses which.
 
 mod alertmanager;

@@ -70,6 +70,8 @@ const TABLE: &[Row] = &[
                 PeerAddress,
                 OutdatedAddress,
                 AdvertisedAddress,
+                ContainerSetup,
+                NoDropIn,
             ],
             &[NotMigrated],
         )
