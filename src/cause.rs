@@ -600,8 +600,8 @@ causes! {
     }
     ReplacedConfiguration = "replaced_configuration", Identified, "Container", ChangeConfiguration {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
-        fix: "a reload is not enough, and a typo would keep it from starting. So run `amtool check-config` on the new \
-            file, and only then restart its container; see \"Change alertmanager.yml\" in \
+        fix: "a reload still reads the old file. Run `amtool check-config` on the new one, because a typo would keep it \
+            from starting, and then restart its container; see \"Change alertmanager.yml\" in \
             /usr/share/doc/hushwire/docker/README.md",
     }
 
@@ -647,8 +647,8 @@ causes! {
     // Warnings about what happens at Alertmanager's next start.
     RefusedConfiguration = "refused_configuration", Identified, "Next start" {
         message: "it refused its configuration at the last reload, so it will not start again with that file",
-        fix: "do not restart it, or any member with the same file. Its log has the error: correct the file, and \
-            reload it again",
+        fix: "correct the file and reload it before you restart this or any other member; Alertmanager's log has \
+            the error",
     }
     NotRestarted = "not_restarted", Identified, "Next start" {
         message: "{detail}",

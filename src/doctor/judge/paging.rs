@@ -288,6 +288,6 @@ mod tests {
     #[test]
     fn refused_reload_warns_against_a_restart() {
         after(|scene| scene.metrics().has_refused_reload = true)
-            .warns(Cause::RefusedConfiguration, "do not restart it");
+            .warns(Cause::RefusedConfiguration, "before you restart");
     }
 }

@@ -69,7 +69,7 @@ fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> 
             Check::passed(warning.message).with_fix(format!("for lower latency, {advice}"))
         } else {
             warning.with_fix(format!(
-                "no fallback is left, and packet loss delays all gossip: {advice}"
+                "no fallback is left, and over TCP any lost packet delays all gossip: {advice}"
             ))
         };
     }
