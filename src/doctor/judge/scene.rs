@@ -69,6 +69,9 @@ pub(super) fn unit(boot: Boot) -> Unit {
     Unit { name: "am.service".into(), boot, restarts: Some(true) }
 }
 
+/// What a test does to a healthy scene.
+pub(super) type Change = fn(&mut Scene);
+
 impl Scene {
     pub(super) fn healthy() -> Self {
         let daemon =

@@ -241,7 +241,7 @@ fn unknown(reason: &str) -> Objection {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::scene::{Scene, address, after, flags, listed};
+    use super::super::super::scene::{Change, Scene, address, after, flags, listed};
     use super::*;
     use crate::doctor::facts::alertmanager::{Elsewhere, State};
     use crate::overlay::Users;
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn missing_evidence_is_unknown() {
-        let cases: [(fn(&mut Scene), &str); 12] = [
+        let cases: &[(Change, &str)] = &[
             (|scene| scene.member().listed = None, "member list cannot be read"),
             (|scene| scene.member().state = State::Hung, "does not respond"),
             (|scene| scene.move_member_to(None), "no Alertmanager is on the overlay"),

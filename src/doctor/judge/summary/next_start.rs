@@ -115,7 +115,7 @@ fn is_storage_checked(files: &Files) -> bool {
 mod tests {
     use serde_json::json;
 
-    use super::super::super::scene::{Scene, after, details, unit};
+    use super::super::super::scene::{Change, Scene, after, details, unit};
     use super::*;
     use crate::doctor::facts::alertmanager::Storage;
     use crate::doctor::facts::startup::Boot;
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(answer(|_| ()), "no risk found");
         assert_eq!(answer(|scene| in_container(scene, json!({}), false)), "no risk found");
 
-        let cases: [(fn(&mut Scene), &str); 8] = [
+        let cases: &[(Change, &str)] = &[
             (
                 |scene| {
                     in_container(scene, json!({}), false);
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn each_risk_is_named() {
-        let cases: [(fn(&mut Scene), &str); 12] = [
+        let cases: &[(Change, &str)] = &[
             (|scene| scene.setup().lacks_launcher = true, "its container cannot start again"),
             (
                 |scene| {
