@@ -62,8 +62,8 @@ impl ClusterView {
         probe.has_passed() && self.diagnoses_of(&probe.peer).next().is_none()
     }
 
-    /// Returns true if gossip is being lost between this machine and a peer. A faulty spare endpoint
-    /// loses none yet.
+    /// Returns true if gossip is being lost between this machine and a peer. A faulty spare
+    /// endpoint loses none yet.
     pub(crate) fn is_gossip_failing(&self, probe: &PeerProbe) -> bool {
         let is_lost = match &probe.tunnel {
             Tunnel::Up { traffic, .. } => {

@@ -1,7 +1,7 @@
 //! The rules of the host's firewalls, parsed from the listings of nft and of legacy iptables.
 //!
-//! A rule that is not understood counts as no match. So it is never blamed itself, but if it accepts
-//! a packet, a later rule can be.
+//! A rule that is not understood counts as no match. So it is never blamed itself, but if it
+//! accepts a packet, a later rule can be.
 
 use std::net::IpAddr;
 

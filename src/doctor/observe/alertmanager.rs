@@ -191,7 +191,7 @@ impl<'a> Inspector<'a> {
                 observed.flags = api.flags();
             }
 
-            // A program that gossips on the overlay address itself is the member, whatever its name.
+            // A program that gossips on the overlay address is the member, whatever its name.
             let on_own = observed.listeners.iter().filter(|socket| socket.address == *own).count();
             let holder = PortHolder::find(&observed.listeners, *own, |process| {
                 on_own > 1 || port_holder::may_be_member(process, &observed.listeners, own.port())
