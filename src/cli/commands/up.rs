@@ -59,6 +59,7 @@ Example:
   docker network create -d hushwire --ipam-driver hushwire gossip
   hushwire install-launcher /opt/hushwire
   docker run --network gossip --entrypoint /opt/hushwire/hushwire \\
+    --restart always --stop-signal SIGTERM \\
     -v /opt/hushwire:/opt/hushwire:ro \\
     -v /var/lib/hushwire:/var/lib/hushwire:ro \\
     prom/alertmanager exec -- /bin/alertmanager --config.file=...
