@@ -39,7 +39,7 @@
         that:
           - down | length == 1
           - ('still down on ' ~ down[0] ~ ',') in said
-          - "'run again' not in said and 'playbook.yml has refused' in said"
+          - "'run again' not in said and 'Try playbook.yml instead' in said"
         fail_msg: "Down: {{ down }}. {{ said.splitlines() | select('search', 'fatal:') | join }}"
       vars:
         down: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('running.rc') | map(attribute='inventory_hostname') | list }}"

@@ -16,7 +16,7 @@
         - given: {hushwire_container: misspelled}
           said: [No such container]
         - given: {hushwire_strict: 65534, hushwire_entrypoint: []}
-          said: [must include 1001, playbook.yml has refused, set hushwire_entrypoint]
+          said: [must include 1001, Try playbook.yml instead, set hushwire_entrypoint]
         - given: {hushwire_entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]}
           said: [with --version, cannot run /bin/alertmanager]
         - given: {}

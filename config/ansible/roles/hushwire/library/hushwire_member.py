@@ -435,7 +435,7 @@ class Container(Member):
         if not self.has_launcher and self.new_command() == self.old_command():
             return (
                 f"{self.name} starts with {self.old['Path']}, which hides Alertmanager from the launcher. "
-                "Unless playbook.yml has refused these members, run that instead. Otherwise: "
+                "Try playbook.yml instead. If that refuses these members too: "
                 "in a shell line, put `exec` before the binary, and deploy that to one member at a time. "
                 "For a script, set hushwire_entrypoint to one that starts Alertmanager through the launcher."
             )

@@ -103,8 +103,8 @@
           {% if down %}Alertmanager is still down on {{ down | join(', ') }}, so read its log.
           If socat reports that a socket exists, delete that socket, and restart the container.
           {% else %}The stopped members run again.
-          {% endif %}Unless playbook.yml has refused these members, run that instead: a rolling restart needs no saved state.
-          Otherwise, a script must start Alertmanager with `exec`, or pass the signal on and `wait` for it.
+          {% endif %}Try playbook.yml instead: a rolling restart needs no saved state.
+          If that refuses these members too, a script must start Alertmanager with `exec`, or pass the signal on and `wait` for it.
           Fix that, deploy it to one member at a time, and repeat the run.
 
 # A script that exits too early races with Alertmanager, so these good stops prove nothing about the next one.
