@@ -12,7 +12,7 @@ use crate::container::engine::Details;
 use crate::sys::command;
 
 /// The fields of [`Details`] that the command lines of Docker and podman print alike.
-const FORMAT: &str = r#"{"Name": {{json .Name}}, "State": {"Running": {{json .State.Running}}}, "Config": {"Labels": {{json .Config.Labels}} } }"#;
+const FORMAT: &str = r#"{"Name": {{json .Name}}, "State": {"Running": {{json .State.Running}}, "Restarting": {{json .State.Restarting}}}, "Config": {"Labels": {{json .Config.Labels}} } }"#;
 /// How long an owner gets to notice the restart, and to replace the container.
 const OWNER_DELAY: Duration = Duration::from_secs(5);
 /// How many more seconds a unit gets to stop the container. Our guides allow a stop 30 s.
@@ -33,7 +33,9 @@ pub(super) fn alone(engine: &str, id: &str) -> String {
 
     wait_for_owner();
     // Look for the name, because an owner may have replaced the container.
-    let is_running = inspect(engine, name).is_ok_and(|details| details.state.running);
+    // Docker calls a container in a crash loop running.
+    let is_running =
+        inspect(engine, name).is_ok_and(|Details { state, .. }| state.running && !state.restarting);
     let owner = match unit {
         Some(unit) => format!("`systemctl restart {unit}`"),
         None => "whatever owns it, such as `systemctl restart UNIT`".to_owned(),
@@ -41,6 +43,7 @@ pub(super) fn alone(engine: &str, id: &str) -> String {
     let outcome = match (is_running, &restarted) {
         (true, Ok(_)) => format!(
             "restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
+             The launcher's --wait delays its start, so check that its API answers.\n\
              For its former cluster, recreate it without the launcher."
         ),
         (true, Err(_)) => format!(
