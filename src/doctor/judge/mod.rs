@@ -60,7 +60,7 @@ fn all_checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
     let about_alertmanager = |check: Check| check.about(Subject::Alertmanager);
     checks.extend(alertmanager::checks(facts, seen).into_iter().map(about_alertmanager));
     checks.extend(containers::checks(facts, seen).into_iter().map(about_alertmanager));
-    checks.extend(startup::check(&seen.startup).map(about_alertmanager));
+    checks.extend(startup::checks(&seen.startup).into_iter().map(about_alertmanager));
     checks.extend(seen.gossip.other_ports.iter().map(other_ports::check));
     if let Some(supervisor) = &seen.supervisor {
         checks.extend(supervisor::checks(facts, supervisor).into_iter().map(about_alertmanager));

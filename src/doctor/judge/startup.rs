@@ -2,20 +2,50 @@
 
 use super::check::Check;
 use crate::cause::Cause;
+use crate::container::engine::Details;
 use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
 use crate::text::{self, shell};
 
-pub(super) fn check(startup: &Startup) -> Option<Check> {
+pub(super) fn checks(startup: &Startup) -> Vec<Check> {
     match startup {
-        Startup::Unknown => None,
-        Startup::Service(unit) => disabled_unit(unit),
+        Startup::Unknown => Vec::new(),
+        Startup::Service(unit) => disabled_unit(unit).into_iter().collect(),
         Startup::Container(container) => match &container.unit {
-            _ if container.details.is_orchestrated() => None,
-            Some(_) if container.starts_at_boot() && !container.is_podman => None,
-            Some(unit) => disabled_unit(unit),
-            None => restart_policy(container),
+            _ if container.details.is_orchestrated() => Vec::new(),
+            Some(unit) => below_unit(container, unit),
+            None => restart_policy(container).into_iter().collect(),
         },
     }
+}
+
+/// Checks a container that a unit starts.
+fn below_unit(container: &OwnedContainer, unit: &Unit) -> Vec<Check> {
+    let mut checks = Vec::new();
+    if container.is_podman || !container.starts_at_boot() {
+        checks.extend(disabled_unit(unit));
+    }
+
+    // A unit that runs `docker compose up --detach` leaves a crash to Docker.
+    let details = &container.details;
+    if unit.restarts == Some(false) && details.has_restart_policy() && !container.restarts() {
+        let event = "a crash that follows a reload by SIGHUP";
+        let message = format!(
+            "container {} has no stop signal, and {} does not restart it, so it can stay down after {event}",
+            details.name(),
+            shell::quote(&unit.name)
+        );
+        let fix = format!(
+            "set this where it is created, and deploy it again, one machine at a time:\n    {}",
+            stop_signal_line(details)
+        );
+        let risk = format!("its container can stay down after {event}");
+        checks.push(Check::note(message).with_fix(fix).with_risk(risk));
+    }
+    checks
+}
+
+fn stop_signal_line(details: &Details) -> &'static str {
+    if details.service().is_some() { "stop_signal: SIGTERM" } else { "--stop-signal SIGTERM" }
 }
 
 fn disabled_unit(unit: &Unit) -> Option<Check> {
@@ -50,7 +80,7 @@ fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     }
     if !container.is_podman && !details.has_stop_signal() {
         problems.push("no stop signal".to_owned());
-        lines.push(if is_compose { "stop_signal: SIGTERM" } else { "--stop-signal SIGTERM" });
+        lines.push(stop_signal_line(details));
     }
 
     let event = match (container.restarts(), container.starts_at_boot()) {
@@ -116,6 +146,13 @@ mod tests {
         container("no", "", json!({"com.docker.swarm.task.id": "1"}), None).passes("");
         container("no", "", json!({"com.hashicorp.nomad.alloc_id": "1"}), None).passes("");
         container("no", "", compose(), Some(unit(Boot::Starts))).passes("");
+    }
+
+    #[test]
+    fn unit_that_only_starts_compose_leaves_a_crash_to_docker() {
+        let oneshot = || Some(Unit { restarts: Some(false), ..unit(Boot::Starts) });
+        container("always", "", compose(), oneshot()).notes("\n    stop_signal: SIGTERM");
+        container("always", "SIGTERM", compose(), oneshot()).passes("").omits("stop signal");
     }
 
     #[test]

@@ -85,11 +85,9 @@ fn restart_of_container(container: &OwnedContainer) -> Restart {
     let details = &container.details;
     match &container.unit {
         Some(_) if container.restarts() => Restart::Known,
-        Some(unit) if unit.restarts == Some(false) && details.has_restart_policy() => Restart::Risky(
-            "its container has no stop signal, so it can stay down after a crash that follows a \
-             reload by SIGHUP"
-                .to_owned(),
-        ),
+        Some(unit) if unit.restarts == Some(false) && details.has_restart_policy() => {
+            Restart::Known
+        }
         Some(unit) => restart_by_unit(unit),
         None if details.is_orchestrated() => Restart::Known,
         // Only an optional unit of podman applies a restart policy at a boot.
@@ -176,7 +174,7 @@ mod tests {
                         is_podman: false,
                     }))
                 },
-                "its container has no stop signal",
+                "stay down after a crash that follows a reload",
             ),
             (
                 |scene| scene.metrics().has_refused_reload = true,
