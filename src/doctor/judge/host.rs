@@ -17,6 +17,7 @@ use crate::health::warning::{Kind, Warning};
 use crate::text::wrap::duration;
 
 pub(crate) const RUNS_IN_CONTAINER: &str = "hushwire runs in a container, and not on this host";
+const NOT_ENABLED_RISK: &str = "hushwire is not enabled, so after a reboot Alertmanager runs alone";
 const NO_FILE_FIX: &str = "copy the shared file there, or name another file with --config. If there is none yet, \
     create it with `hushwire init`, as the README shows";
 
@@ -54,7 +55,8 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError, seen: &Observations) -
         ))
     };
 
-    let mut checks = vec![failure];
+    let is_disabled = host.disabled_unit.is_some();
+    let mut checks = vec![if is_disabled { failure.with_risk(NOT_ENABLED_RISK) } else { failure }];
     checks.extend(unreadable_table(host));
     checks.extend(facts.conflicts.iter().map(conflict));
     checks.extend(hung_programs(seen));
@@ -93,8 +95,7 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
         checks.push(file(facts, loaded, host));
         checks.extend(conflicts(facts, status));
         if let Some(unit) = &host.disabled_unit {
-            let risk = "hushwire is not enabled, so after a reboot Alertmanager runs alone";
-            checks.push(Check::warning(Cause::NotEnabled, unit).with_risk(risk));
+            checks.push(Check::warning(Cause::NotEnabled, unit).with_risk(NOT_ENABLED_RISK));
         }
         checks.extend(
             loaded.unsaved.iter().map(|reason| Check::failed_here(Cause::NoFallback, reason)),

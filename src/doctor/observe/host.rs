@@ -31,12 +31,14 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError) -> Host {
     // A permission error for an unprivileged user says nothing about the service.
     let is_evidence =
         |error: &io::Error| !is_unprivileged || error.kind() != ErrorKind::PermissionDenied;
+    let unit = facts.deployment.is_host().then(|| Unit::find(&facts.path)).flatten();
 
     Host {
         is_unprivileged,
         platform: Platform::detect(),
         table: table(&facts.interface),
         run_container: facts.deployment.is_host().then(|| run_container(&facts.path)).flatten(),
+        disabled_unit: unit.filter(Unit::stays_down_at_boot).map(|unit| unit.name),
         tun_error: tun_error.filter(is_evidence).map(|error| error.to_string()),
         systemd_hint: match error {
             ClientError::NotRunning { start, .. } => unit::without_systemd(start),

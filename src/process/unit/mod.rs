@@ -81,14 +81,18 @@ impl Unit {
     /// Returns true if the service is running now, but would not start at the next boot, not even
     /// through hushwire-docker.socket.
     pub(crate) fn is_disabled(&self) -> bool {
+        self.active_state() == "active" && self.stays_down_at_boot()
+    }
+
+    /// Returns true if neither the unit nor the socket that can start it is enabled.
+    pub(crate) fn stays_down_at_boot(&self) -> bool {
         let state = |unit: &str, property| {
             systemctl(&["show", "--value", "--property", property, "--", unit]).unwrap_or_default()
         };
         let is_disabled =
             |unit| ["disabled", "enabled-runtime"].contains(&state(unit, "UnitFileState").trim());
 
-        self.active_state() == "active"
-            && is_disabled(&self.name)
+        is_disabled(&self.name)
             && (self.name != "hushwire" || is_disabled("hushwire-docker.socket"))
     }
 

@@ -192,7 +192,7 @@ fn refused_reload_is_a_risk_until_the_file_is_corrected() {
     );
     assert_says(&said, "! it refused its configuration at the last reload");
     reload(CONFIGURATION);
-    summarized(&tunnels[0], NEXT_START, "no risk seen; unknown: its restart policy");
+    summarized(&tunnels[0], NEXT_START, "unknown: its restart policy");
 }
 
 #[test]

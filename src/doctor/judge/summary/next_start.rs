@@ -9,6 +9,9 @@ use crate::text;
 
 pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> String {
     let mut risks = risks(checks);
+    if seen.containers.member().is_some_and(|member| member.details.state.restarting) {
+        risks.push("its container exits at each start".to_owned());
+    }
     let mut unknown = Vec::new();
     match restart(&seen.startup) {
         Restart::Known => {}
@@ -40,7 +43,7 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
     match (risks.join("; "), text::list(&unknown)) {
         (risks, _) if risks.is_empty() && unknown.is_empty() => "no risk found".to_owned(),
         (risks, _) if unknown.is_empty() => risks,
-        (risks, unknown) if risks.is_empty() => format!("no risk seen; unknown: {unknown}"),
+        (risks, unknown) if risks.is_empty() => format!("unknown: {unknown}"),
         (risks, unknown) => format!("{risks}; unknown: {unknown}"),
     }
 }
@@ -158,13 +161,21 @@ mod tests {
             (Scene::stop, "its restart policy, its storage and whether its configuration loads"),
         ];
         for (change, unknown) in cases {
-            assert_eq!(answer(change), format!("no risk seen; unknown: {unknown}"));
+            assert_eq!(answer(change), format!("unknown: {unknown}"));
         }
     }
 
     #[test]
     fn each_risk_is_named() {
         let cases: &[(Change, &str)] = &[
+            (|scene| scene.container().details.state.restarting = true, "exits at each start"),
+            (
+                |scene| {
+                    scene.stop();
+                    scene.seen.host.disabled_unit = Some("hushwire".into());
+                },
+                "hushwire is not enabled",
+            ),
             (|scene| scene.setup().lacks_launcher = true, "its container cannot start again"),
             (
                 |scene| {
