@@ -8,6 +8,7 @@ use crate::config::Peer;
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member, Stray, StrayState, StrictRule};
 use crate::doctor::facts::host::Table;
+use crate::doctor::facts::tunnels::{PeerProbe, Tunnel};
 use crate::doctor::facts::{Daemon, Facts, Observations};
 use crate::health::cluster::Machine;
 use crate::text;
@@ -67,7 +68,7 @@ fn verify(
         .ok_or_else(|| unknown("Alertmanager does not listen on this machine's overlay address"))?;
     local.listed.map_err(unknown)?;
 
-    listed_peers(config, daemon, local)?;
+    listed_peers(config, daemon, &seen.tunnels.peers, local)?;
     no_other_path(config, member)
 }
 
@@ -148,7 +149,12 @@ fn running_tunnel<'a>(facts: &'a Facts, seen: &Observations) -> Result<&'a Daemo
 
 /// Requires each listed member's machine to report no gossip port outside the overlay. Advertising
 /// an overlay address is not enough: a member in step 2 of a migration does that too.
-fn listed_peers(config: &Config, daemon: &Daemon, local: &Local<'_>) -> Result<(), Objection> {
+fn listed_peers(
+    config: &Config,
+    daemon: &Daemon,
+    probes: &[PeerProbe],
+    local: &Local<'_>,
+) -> Result<(), Objection> {
     let mut listed = Vec::new();
     for address in
         local.addresses().filter(|address| !config.own_addresses().contains(&address.ip()))
@@ -175,10 +181,16 @@ fn listed_peers(config: &Config, daemon: &Daemon, local: &Local<'_>) -> Result<(
         let report = machines
             .find(|machine| machine.label() == *name)
             .and_then(|machine| machine.report.as_ref());
+        let is_up = |probe: &PeerProbe| {
+            probe.peer.label() == name && matches!(probe.tunnel, Tunnel::Up { .. })
+        };
         match report {
+            None if !probes.iter().any(is_up) => {
+                return Err(Unknown(format!("{name} does not answer")));
+            }
             None => {
                 return Err(Unknown(format!(
-                    "{name} has sent no report; try again, or run this there"
+                    "{name} has not reported how it gossips; run this there too"
                 )));
             }
             Some(report) if !report.attached => {
@@ -331,7 +343,8 @@ mod tests {
                 |scene| scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.9:9094"]),
                 "not in the file",
             ),
-            (Scene::cut_tunnel, "machine2 has sent no report"),
+            (Scene::cut_tunnel, "machine2 does not answer"),
+            (|scene| scene.cluster().cluster.machines[1].report = None, "has not reported"),
             (|scene| scene.report().attached = false, "not up on machine2"),
             (|scene| scene.report().version = "0.7.0".into(), "before 0.8"),
             (|scene| scene.cluster().outside = None, "older than this command"),

@@ -21,7 +21,10 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
         return Summary::unknown("run this in the container");
     }
     let Some(config) = &facts.config else {
-        return Summary::unknown("there is no valid configuration");
+        return Summary::unknown(match seen.host.is_unprivileged {
+            true => "this user cannot load the configuration; run this as root",
+            false => "there is no valid configuration",
+        });
     };
 
     let local = match config.interface.has_alertmanager {
