@@ -600,8 +600,8 @@ causes! {
     }
     ReplacedConfiguration = "replaced_configuration", Identified, "Container", ChangeConfiguration {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
-        fix: "a reload still reads the old file. Run `amtool check-config` on the new one, because a typo would keep it \
-            from starting, and then restart its container; see \"Change alertmanager.yml\" in \
+        fix: "a reload, or a command in the running container, still reads the old file. Run `amtool check-config` on \
+            the new one, because a typo would keep it from starting, and then restart its container; see \"Change alertmanager.yml\" in \
             /usr/share/doc/hushwire/docker/README.md",
     }
 

@@ -117,6 +117,8 @@ impl Section<'_> {
 
         checks.extend(listening.has_other_launcher.then(other_launcher));
         checks.extend(paging::checks(config, member, listening));
+        let own_files = seen.supervisor.as_ref().map_or(&listening.files, |run| &run.files);
+        checks.extend(files::refused_reload(listening, own_files));
         checks.extend(files::checks(&listening.files, false));
         checks
     }

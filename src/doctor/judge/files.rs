@@ -3,7 +3,7 @@
 
 use super::check::Check;
 use crate::cause::Cause;
-use crate::doctor::facts::alertmanager::{Access, Files, Storage};
+use crate::doctor::facts::alertmanager::{Access, Files, Listening, Storage};
 use crate::text::shell;
 
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
@@ -25,6 +25,22 @@ pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     checks.extend(files.is_storage_hung.then(|| hung("storage")));
     checks.extend(files.is_configuration_hung.then(|| hung("configuration file")));
     checks
+}
+
+/// Warns if Alertmanager has refused its file at the last reload.
+pub(super) fn refused_reload(listening: &Listening, files: &Files) -> Option<Check> {
+    let metrics = listening.api.as_ref().ok()?.metrics.as_ref().ok()?;
+    metrics.has_refused_reload.then(|| match files.replaced_configuration {
+        // No reload can succeed, and the next start reads another file.
+        Some(_) => Check::described(
+            Cause::RefusedConfiguration,
+            "it refused its old configuration file at the last reload",
+        )
+        .into_warning()
+        .with_fix("that file has been replaced since, so follow the warning about that"),
+        None => Check::warning(Cause::RefusedConfiguration, "")
+            .with_risk("it will not start with the configuration that it refused"),
+    })
 }
 
 fn storage(Storage { path, access }: &Storage) -> Check {
@@ -96,6 +112,19 @@ mod tests {
         after(|scene| scene.listening().files.replaced_configuration = Some("/etc/am.yml".into()))
             .warns(Cause::ReplacedConfiguration, "/etc/am.yml was replaced")
             .says("`amtool check-config`");
+    }
+
+    #[test]
+    fn refused_reload_warns_against_a_restart_unless_the_file_was_replaced() {
+        after(|scene| scene.metrics().has_refused_reload = true)
+            .warns(Cause::RefusedConfiguration, "before you restart");
+
+        let findings = after(|scene| {
+            scene.metrics().has_refused_reload = true;
+            scene.listening().files.replaced_configuration = Some("/etc/am.yml".into());
+        });
+        assert_eq!(findings.summary.next_start, "unknown: whether its configuration loads");
+        findings.says("has been replaced since").omits("before you restart");
     }
 
     #[test]

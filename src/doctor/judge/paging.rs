@@ -71,10 +71,6 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
     if checks.is_empty() {
         checks.push(Check::passed(describe_checked(member, listening.age)));
     }
-    if api.metrics.as_ref().is_ok_and(|metrics| metrics.has_refused_reload) {
-        let warning = Check::warning(Cause::RefusedConfiguration, "");
-        checks.push(warning.with_risk("it will not start with the configuration that it refused"));
-    }
     checks.push(Check::passed(format!("version {}", api.version)));
     checks
 }
@@ -283,11 +279,5 @@ mod tests {
         for name in ["replicaset", "replica_name", "instance", "site"] {
             assert!(!warns([&[(name, "a")], &[(name, "b")]]), "{name}");
         }
-    }
-
-    #[test]
-    fn refused_reload_warns_against_a_restart() {
-        after(|scene| scene.metrics().has_refused_reload = true)
-            .warns(Cause::RefusedConfiguration, "before you restart");
     }
 }
