@@ -7,7 +7,6 @@
 //! never send a leave for any other name, and never change gossip.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, BufRead};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
@@ -16,7 +15,7 @@ use tracing::info;
 use super::PeerId;
 use super::exchanges::{Connection, Exchanges};
 use crate::net::ip::Headers;
-use crate::net::memberlist::wire::Reader;
+use crate::net::memberlist::wire::Decompressor;
 use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
 use crate::net::offload::VnetHeader;
 use crate::net::tcp::{self, SYN, Segment};
@@ -76,6 +75,7 @@ pub(super) struct LocalMember {
     /// When the port was first seen closed.
     closed_since: Option<Instant>,
     hold: Option<Hold>,
+    decompressor: Decompressor,
 }
 
 /// The first packets of a restarted Alertmanager, which wait until the peers have processed the
@@ -126,7 +126,7 @@ impl LocalMember {
         self.last_active = Some(now);
         if !self.names.is_empty() {
             // Ignore parse errors: the datagram is then a fragment, or of another protocol.
-            let _ = memberlist::read_alive(message, |node| {
+            let _ = memberlist::read_alive(message, &mut self.decompressor, |node| {
                 if let Some(known) = self.names.get_mut(&node.name) {
                     *known = node.incarnation.max(*known);
                 }
@@ -154,14 +154,13 @@ impl LocalMember {
         let was_holding = self.hold.is_some();
         let mut verdict = SegmentVerdict::Pass;
         if let Some((data, opened)) = self.first_data(now, connection, headers, packet)
-            && let Some((StateHeader { nodes, is_join, .. }, reader)) = open_state(data)
+            && let Some((header, nodes)) = read_state(data, &mut self.decompressor)
         {
             verdict = SegmentVerdict::State;
-            // The list may continue in the next segment. The nodes before that error still count.
-            let _ = self.read_nodes(now, SocketAddr::new(headers.source, port), nodes, reader);
+            self.update_names(now, SocketAddr::new(headers.source, port), header.nodes, nodes);
             // Only periodic exchanges that our member begins show its interval. Its responses
             // follow the other member's timer.
-            if to == port && !is_join {
+            if to == port && !header.is_join {
                 self.exchanges.begun(now, connection, opened);
             }
         }
@@ -210,16 +209,10 @@ impl LocalMember {
         self.connections.remove(index).map(|(_, opened)| (data, opened))
     }
 
-    fn read_nodes(
-        &mut self,
-        now: Instant,
-        own: SocketAddr,
-        nodes: u64,
-        mut reader: Reader<impl BufRead>,
-    ) -> io::Result<()> {
+    /// Updates the names at our address from the first `nodes` of a list that has `total` of them.
+    fn update_names(&mut self, now: Instant, own: SocketAddr, total: u64, nodes: Vec<Node>) {
         let mut awaits_successor = self.closed_since.is_some();
-        for _ in 0..nodes.min(MAX_NODES) {
-            let node = Node::read(&mut reader)?;
+        for node in nodes {
             if node.address != own {
                 continue;
             }
@@ -228,7 +221,7 @@ impl LocalMember {
             // lists nobody else. If gossip has reached it before its join, the list is longer. Its
             // name is then the first unknown one at our address since the port was closed.
             let is_new = node.is_alive() && !self.names.contains_key(&node.name);
-            if nodes == 1 || (awaits_successor && is_new) {
+            if total == 1 || (awaits_successor && is_new) {
                 awaits_successor = false;
                 self.replace(now, &node.name);
             }
@@ -239,7 +232,6 @@ impl LocalMember {
                 *known = node.incarnation.max(*known);
             }
         }
-        Ok(())
     }
 
     /// Records the name of the process that now has the gossip port, and prepares a leave for all
@@ -309,13 +301,16 @@ impl LocalMember {
     }
 }
 
-/// Parses the start of a member's state exchange. Returns its header, and a reader for its nodes.
+/// Parses the start of a member's state exchange. Returns its header, and its first nodes.
 ///
 /// Returns `None` for other data, and for hushwire's own requests for a state, which list no nodes.
-fn open_state(data: &[u8]) -> Option<(StateHeader, Reader<impl BufRead>)> {
-    let (PUSH_PULL, mut reader) = memberlist::open(data).ok()? else { return None };
+fn read_state(data: &[u8], decompressor: &mut Decompressor) -> Option<(StateHeader, Vec<Node>)> {
+    let (PUSH_PULL, mut reader) = memberlist::open(data, decompressor).ok()? else { return None };
     let header = StateHeader::read(&mut reader).ok()?;
-    (header.nodes > 0).then_some((header, reader))
+    // The list may continue in the next segment. The nodes before that error still count.
+    let nodes = (0..header.nodes.min(MAX_NODES)).map_while(|_| Node::read(&mut reader).ok());
+    let nodes = nodes.collect();
+    (header.nodes > 0).then_some((header, nodes))
 }
 
 fn list(names: &Names) -> String {

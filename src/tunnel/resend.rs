@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 use super::keys::PublicKey;
 use crate::net::ip::Headers;
 use crate::net::memberlist;
+use crate::net::memberlist::wire::Decompressor;
 
 /// The time after which an unacknowledged packet counts as lost: 200 ms for the peer's delayed
 /// acknowledgement, plus 300 ms in transit.
@@ -168,7 +169,8 @@ impl ResendBuffer {
 
     /// Marks all recent packets as lost, because their acknowledgements may have been false.
     pub(super) fn rewind(&mut self) {
-        self.history.retain(|entry| !names_receiver(&entry.packet));
+        let mut decompressor = Decompressor::default();
+        self.history.retain(|entry| !names_receiver(&entry.packet, &mut decompressor));
         self.history.append(&mut self.due);
         self.history.append(&mut self.pending);
         std::mem::swap(&mut self.history, &mut self.pending);
@@ -264,7 +266,11 @@ impl ResendBuffer {
     /// They include the acknowledged ones of the last seconds: an outage in one direction may not
     /// have shown yet.
     pub(super) fn recent(&self) -> impl Iterator<Item = (Instant, &[u8])> {
-        let history = self.history.iter().filter(|entry| !names_receiver(&entry.packet));
+        let mut decompressor = Decompressor::default();
+        let history = self
+            .history
+            .iter()
+            .filter(move |entry| !names_receiver(&entry.packet, &mut decompressor));
         let entries = history.chain(&self.due).chain(&self.pending);
         entries.map(|entry| (entry.created, entry.packet.as_slice()))
     }
@@ -289,9 +295,10 @@ impl ResendBuffer {
     /// The messages that are piggybacked on a discarded ping still arrive: memberlist has also sent
     /// them in other datagrams, to this member or to one that passes them on.
     fn discard_superseded_pings(&mut self) {
-        let mut pinged = HashSet::new();
+        let (mut pinged, mut decompressor) = (HashSet::new(), Decompressor::default());
         for entry in std::mem::take(&mut self.due).into_iter().rev() {
-            if pinged_member(&entry.packet).is_none_or(|member| pinged.insert(member)) {
+            let member = pinged_member(&entry.packet, &mut decompressor);
+            if member.is_none_or(|member| pinged.insert(member)) {
                 self.due.push_front(entry);
             }
         }
@@ -311,23 +318,23 @@ impl ResendBuffer {
 /// Returns true if a packet announces a live member at the packet's own destination address.
 ///
 /// Gossip does so just after that member has joined.
-fn names_receiver(packet: &[u8]) -> bool {
+fn names_receiver(packet: &[u8], decompressor: &mut Decompressor) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));
     let mut is_named = false;
     // A parse error means another protocol, or a fragment.
-    let _ = memberlist::read_alive(message, |node| {
+    let _ = memberlist::read_alive(message, decompressor, |node| {
         is_named |= node.address.ip() == headers.destination;
     });
     is_named
 }
 
 /// Returns the destination of a packet, if the packet is a memberlist ping.
-fn pinged_member(packet: &[u8]) -> Option<SocketAddr> {
+fn pinged_member(packet: &[u8], decompressor: &mut Decompressor) -> Option<SocketAddr> {
     let headers = Headers::of(packet)?;
     let (_, port) = headers.ports?;
     let (_, message) = memberlist::split_label(headers.payload(packet));
-    memberlist::is_ping(message).then_some((headers.destination, port).into())
+    memberlist::is_ping(message, decompressor).then_some((headers.destination, port).into())
 }
 
 #[cfg(test)]

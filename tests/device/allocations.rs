@@ -1,15 +1,16 @@
 //! Packets pass two devices without an allocation, once their buffers have grown.
 //!
-//! These devices have no gossip port. Gossip does allocate, because it is kept for the resend.
+//! Gossip does allocate, because it is parsed and kept for the resend, but no decoder of its own.
 
 use std::time::Duration;
 
 use hushwire::net::ip::{Ecn, Headers};
 use hushwire::net::offload::{GSO_UDP_L4, NEEDS_CSUM, Offload, VnetHeader};
+use hushwire::net::tcp::{ACK, SYN, Segment};
 use hushwire::tunnel::Endpoint;
 
-use crate::counting::allocations;
-use crate::wire::{Wire, udp};
+use crate::counting::{allocated_bytes, allocations};
+use crate::wire::{GOSSIP, Wire, udp};
 
 #[test]
 fn counting_works() {
@@ -57,6 +58,46 @@ fn packet_other_than_gossip_allocates_nothing() {
     };
     carry_some();
     assert_eq!(allocations(carry_some), 0);
+}
+
+/// Returns a memberlist message in its compressed form.
+fn compressed(message: &[u8]) -> Vec<u8> {
+    let payload = weezl::encode::Encoder::new(weezl::BitOrder::Lsb, 8).encode(message).unwrap();
+    [&b"\x09\x82\xa4Algo\x00\xa3Buf\xd9"[..], &[payload.len() as u8], &payload].concat()
+}
+
+/// Returns a TCP segment from A to the gossip port of B.
+fn segment(port: u16, flags: u8, data: &[u8]) -> Vec<u8> {
+    let (from, to) = (([10, 99, 0, 1], port).into(), ([10, 99, 0, 2], GOSSIP).into());
+    let header = Segment { from, to, sequence: 0, acknowledged: 0, flags }.to_packet().unwrap();
+    let mut packet = [&header, data].concat();
+    let length = packet.len() as u16;
+    packet[2..4].copy_from_slice(&length.to_be_bytes());
+    packet
+}
+
+#[test]
+fn only_the_first_compressed_message_allocates_a_decoder() {
+    /// More than the buffers of a message, and less than the tables of a decoder.
+    const LIMIT: usize = 16 << 10;
+    let mut wire = Wire::gossiping();
+    let (own, peer) = ([10, 99, 0, 1].into(), [10, 99, 0, 2].into());
+    wire.a.device.set_members(&wire.b.public_key(), peer, own);
+    let mut send = |packet: Vec<u8>| {
+        let bytes = allocated_bytes(|| wire.a.handle_tun(wire.now, &packet));
+        wire.a.collect();
+        bytes
+    };
+    let node = b"\x83\xa4Name\xa1a\xa4Addr\xa4\x0a\x63\x00\x01\xa4Port\xcd\x23\x86";
+    let state = compressed(&[&b"\x06\x82\xa5Nodes\x01\xacUserStateLen\x00"[..], node].concat());
+    let alive = compressed(&[&b"\x04"[..], node].concat());
+
+    let [first, second] = [1, 2].map(|port| {
+        send(segment(port, SYN, b""));
+        send(segment(port, ACK, &state))
+    });
+    let datagram = send(udp("10.99.0.1", "10.99.0.2", &alive));
+    assert!(first > LIMIT && second < LIMIT && datagram < LIMIT, "{first}, {second}, {datagram}");
 }
 
 #[test]

@@ -30,7 +30,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use hushwire::config::{Environment, load, parse_for_all};
-use hushwire::tunnel::PrivateKey;
+use hushwire::tunnel::{Device, PrivateKey};
 use support::lab::{Family, Lab};
 use support::machine::Machine;
 use support::process::need;
@@ -42,6 +42,12 @@ const LINES: &str = include_str!("lines.txt");
 const MANUAL: &str = include_str!("../../config/man/hushwire.toml.5");
 const UPGRADING: &str = include_str!("../../config/upgrading/README.md");
 const COMMANDS: &str = include_str!("commands.txt");
+
+#[test]
+fn device_can_be_shared_between_threads() {
+    fn is_send_and_sync<T: Send + Sync>() {}
+    is_send_and_sync::<Device>();
+}
 
 #[test]
 fn lines_of_earlier_configurations_are_accepted() {

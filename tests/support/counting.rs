@@ -9,18 +9,25 @@ struct Counting;
 thread_local! {
     /// Allocations of this thread. Other threads of the test runner do not count.
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+    /// The sum of their sizes.
+    static BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
+fn count(size: usize) {
+    ALLOCATIONS.set(ALLOCATIONS.get() + 1);
+    BYTES.set(BYTES.get().wrapping_add(size));
 }
 
 // SAFETY: every call is passed to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.with(|count| count.set(count.get() + 1));
+        count(layout.size());
         // SAFETY: the caller gives the guarantees that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        ALLOCATIONS.with(|count| count.set(count.get() + 1));
+        count(size);
         // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }
     }
@@ -39,4 +46,12 @@ pub(crate) fn allocations(run: impl FnOnce()) -> u64 {
     let before = ALLOCATIONS.with(Cell::get);
     run();
     ALLOCATIONS.with(Cell::get) - before
+}
+
+/// Returns how many bytes this thread allocates in `run`, whether or not it frees them again.
+#[allow(dead_code, reason = "the benches only count allocations")]
+pub(crate) fn allocated_bytes(run: impl FnOnce()) -> usize {
+    let before = BYTES.get();
+    run();
+    BYTES.get().wrapping_sub(before)
 }

@@ -12,7 +12,7 @@ pub(crate) mod wire;
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use wire::{Lzw, Reader, Value, malformed};
+use wire::{Decompressor, Reader, Value, malformed};
 
 /// Message types, from memberlist's net.go.
 const PING: u8 = 0;
@@ -64,8 +64,12 @@ fn string(text: &[u8]) -> Vec<u8> {
 }
 
 /// Passes each member that a datagram declares alive to `visit`. The label must have been removed.
-pub(crate) fn read_alive(datagram: &[u8], mut visit: impl FnMut(Node)) -> io::Result<()> {
-    match open(strip_checksum(datagram))? {
+pub(crate) fn read_alive(
+    datagram: &[u8],
+    decompressor: &mut Decompressor,
+    mut visit: impl FnMut(Node),
+) -> io::Result<()> {
+    match open(strip_checksum(datagram), decompressor)? {
         (ALIVE, mut reader) => visit(Node::read(&mut reader)?),
         (COMPOUND, mut reader) => {
             let lengths: io::Result<Vec<_>> =
@@ -85,9 +89,9 @@ pub(crate) fn read_alive(datagram: &[u8], mut visit: impl FnMut(Node)) -> io::Re
 
 /// Returns true if a datagram is a ping, with or without piggybacked messages. The label must have
 /// been removed.
-pub(crate) fn is_ping(datagram: &[u8]) -> bool {
-    let read = || -> io::Result<bool> {
-        let (mut kind, mut reader) = open(strip_checksum(datagram))?;
+pub(crate) fn is_ping(datagram: &[u8], decompressor: &mut Decompressor) -> bool {
+    let mut read = || -> io::Result<bool> {
+        let (mut kind, mut reader) = open(strip_checksum(datagram), decompressor)?;
         if kind == COMPOUND {
             // A ping is always the first part, and follows the lengths of all parts.
             for _ in 0..reader.byte()? {
@@ -118,10 +122,11 @@ fn strip_checksum(datagram: &[u8]) -> &[u8] {
 /// Returns the type of a message and a reader of its body, which it decompresses if necessary.
 pub(crate) fn open<'a>(
     mut message: impl BufRead + 'a,
+    decompressor: &'a mut Decompressor,
 ) -> io::Result<(u8, Reader<Box<dyn BufRead + 'a>>)> {
     let is_compressed = message.fill_buf()?.first() == Some(&COMPRESSED);
     let mut reader: Reader<Box<dyn BufRead>> = Reader::new(match is_compressed {
-        true => Box::new(BufReader::new(Lzw::new(compressed_payload(message)?))),
+        true => Box::new(BufReader::new(decompressor.decompress(compressed_payload(message)?))),
         false => Box::new(message),
     });
     Ok((reader.byte()?, reader))
@@ -232,13 +237,38 @@ mod tests {
         [&[COMPOUND, 2, 0, first.len() as u8, 0, second.len() as u8], first, second].concat()
     }
 
+    fn compressed_ping() -> Vec<u8> {
+        let byte = |at| u8::from_str_radix(&COMPRESSED_PING[at..at + 2], 16).unwrap();
+        (0..COMPRESSED_PING.len()).step_by(2).map(byte).collect()
+    }
+
+    fn is_ping(datagram: &[u8]) -> bool {
+        super::is_ping(datagram, &mut Decompressor::default())
+    }
+
     #[test]
     fn ping_is_recognised_in_each_encoding() {
-        let byte = |at| u8::from_str_radix(&COMPRESSED_PING[at..at + 2], 16).unwrap();
-        let compressed = (0..COMPRESSED_PING.len()).step_by(2).map(byte).collect();
-        for ping in [BARE_PING.to_vec(), compound(BARE_PING, SILENCE), compressed] {
+        for ping in [BARE_PING.to_vec(), compound(BARE_PING, SILENCE), compressed_ping()] {
             assert!(is_ping(&ping), "{ping:x?}");
             assert!(is_ping(&[&[CHECKSUM, 1, 2, 3, 4], &ping[..]].concat()), "{ping:x?}");
+        }
+    }
+
+    #[test]
+    fn damaged_message_does_not_affect_the_next_one() {
+        let decompress = |message: &[u8], decompressor: &mut Decompressor| {
+            let mut plain = Vec::new();
+            let (_, reader) = open(message, decompressor)?;
+            io::copy(&mut reader.into_stream(u64::MAX), &mut plain).map(|_| plain)
+        };
+        let (ping, mut decompressor) = (compressed_ping(), Decompressor::default());
+        let plain = decompress(&ping, &mut decompressor).unwrap();
+        for at in 0..ping.len() {
+            for damaged in [ping[..at].to_vec(), [&ping[..at], &[0xff; 400]].concat()] {
+                let _ = decompress(&damaged, &mut decompressor);
+                let next = decompress(&ping, &mut decompressor);
+                assert_eq!(next.ok().as_ref(), Some(&plain), "after {damaged:x?}");
+            }
         }
     }
 

@@ -4,7 +4,9 @@
 //! The bytes come from a peer. Nothing here may panic, or allocate by a length that the peer
 //! chooses.
 
+use std::fmt;
 use std::io::{self, BufRead, ErrorKind, Read};
+use std::sync::{Mutex, PoisonError};
 
 use weezl::decode::Decoder;
 use weezl::{BitOrder, LzwStatus};
@@ -18,18 +20,37 @@ pub(crate) fn malformed() -> io::Error {
 }
 
 /// Decompresses the LZW variant of Go's `compress/lzw`.
-pub(crate) struct Lzw<R> {
-    compressed: R,
-    decoder: Decoder,
+///
+/// Reuse it for many messages. The first one allocates the decoder's tables, which with musl costs
+/// three `mmap` calls and their page faults.
+#[derive(Default)]
+pub(crate) struct Decompressor {
+    /// The mutex is never locked. It keeps the public `Device` `Sync`, which a decoder is not.
+    decoder: Option<Mutex<Decoder>>,
 }
 
-impl<R> Lzw<R> {
-    pub(crate) fn new(compressed: R) -> Self {
-        Self { compressed, decoder: Decoder::new(BitOrder::Lsb, 8) }
+impl Decompressor {
+    /// Returns a reader of the decompressed message.
+    pub(crate) fn decompress(&mut self, compressed: impl BufRead) -> impl Read {
+        let decoder = self.decoder.get_or_insert_with(|| Decoder::new(BitOrder::Lsb, 8).into());
+        let decoder = decoder.get_mut().unwrap_or_else(PoisonError::into_inner);
+        decoder.reset();
+        Lzw { compressed, decoder }
     }
 }
 
-impl<R: BufRead> Read for Lzw<R> {
+impl fmt::Debug for Decompressor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Decompressor").finish_non_exhaustive()
+    }
+}
+
+struct Lzw<'a, R> {
+    compressed: R,
+    decoder: &'a mut Decoder,
+}
+
+impl<R: BufRead> Read for Lzw<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while !self.decoder.has_ended() && !buffer.is_empty() {
             let input = self.compressed.fill_buf()?;
