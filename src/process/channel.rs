@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType};
+use rustix::net::{AddressFamily, RecvFlags, Shutdown, SocketFlags, SocketType};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::Interest;
@@ -220,11 +220,7 @@ impl Link {
     /// # Errors
     /// Fails if the other end sends an invalid message.
     pub async fn receive<T: DeserializeOwned>(&self) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
-        let received = self
-            .0
-            .async_io(Interest::READABLE, |socket| fd_passing::receive(socket, MESSAGE))
-            .await;
-        match received {
+        match self.0.async_io(Interest::READABLE, read_message).await {
             Ok((bytes, _)) if bytes.is_empty() => Ok(None),
             Ok((bytes, fds)) => Ok(Some((serde_json::from_slice(&bytes)?, fds))),
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(None),
@@ -233,9 +229,28 @@ impl Link {
     }
 }
 
+/// Reads the next message and its descriptors. A message beyond [`MESSAGE`] bytes is truncated.
+fn read_message(socket: &OwnedFd) -> io::Result<(Vec<u8>, Vec<OwnedFd>)> {
+    // Ask for the length first, because musl would map and unmap a buffer of the maximum size.
+    let (_, length) = rustix::net::recv(socket, &mut [0; 0], RecvFlags::PEEK | RecvFlags::TRUNC)?;
+    fd_passing::receive(socket, length.min(MESSAGE))
+}
+
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsFd;
+
     use super::*;
+
+    #[tokio::test]
+    async fn buffer_is_no_larger_than_the_message_or_the_limit() {
+        let (parent, worker) = Link::pair().unwrap();
+        for (length, expected) in [(10, 10), (MESSAGE + 1, MESSAGE), (20, 20)] {
+            fd_passing::send(parent.0.get_ref(), &vec![b'a'; length], &[worker.as_fd()]).unwrap();
+            let (bytes, fds) = read_message(&worker).unwrap();
+            assert_eq!((bytes.len(), bytes.capacity(), fds.len()), (expected, expected, 1));
+        }
+    }
 
     #[tokio::test]
     async fn message_beyond_64_kib_is_an_error() {
