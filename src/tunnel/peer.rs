@@ -764,15 +764,16 @@ impl Peer {
         self.check_transport(cx);
     }
 
-    /// Sends the next report on the TCP connection now, if it is almost due.
+    /// Sends the next report now if it is almost due, and likewise the keepalive.
     ///
-    /// The caller has just sent a datagram, so both ends wake up once instead of twice.
+    /// The caller is awake anyway, so they need no wakeups of their own.
     fn report_early(&mut self, cx: &mut Context<'_>) {
         // Report early only if UDP would still count as working at the regular time. Otherwise, the
         // peer would learn of a failure one report later.
         let is_standby = |due| self.path.receives_udp(due) && !self.path.uses_tcp(cx.now);
         if self.timers.report_near(cx.now).is_some_and(is_standby) {
             self.send_report(cx);
+            self.timers.advance_keepalive(cx.now);
         }
     }
 
@@ -780,6 +781,7 @@ impl Peer {
     pub(super) fn receive_report(&mut self, cx: &mut Context<'_>, receives_udp: bool) {
         self.path.report_received(cx.now, receives_udp);
         self.check_transport(cx);
+        self.report_early(cx);
     }
 
     /// Resends recent gossip after a switch between UDP and TCP: the previous transport may have
@@ -825,13 +827,12 @@ impl Peer {
     /// Runs the timers that are due.
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
         self.resend.expire(cx.now);
+        // This also runs for the timers of other peers, so their reports come to share a wakeup.
+        self.report_early(cx);
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
                 Timer::Retry => self.retry(cx),
-                Timer::Ack => {
-                    self.seal(cx, &[]);
-                    self.report_early(cx);
-                }
+                Timer::Ack => _ = self.seal(cx, &[]),
                 Timer::Unanswered => {
                     // The source address may have stopped working (kernel: timers.c,
                     // `wg_expired_new_handshake`).
@@ -856,7 +857,6 @@ impl Peer {
                         // A keepalive triggers a due rekey, as any packet does (kernel: send.c,
                         // `keep_key_fresh`).
                         self.keep_fresh(cx, REKEY_AFTER_TIME);
-                        self.report_early(cx);
                     } else {
                         self.want_handshake(cx);
                         self.timers.restart_keepalive(cx.now, self.has_session(cx.now));

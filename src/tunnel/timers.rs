@@ -102,6 +102,9 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How much earlier than due a report may be sent, to share a wakeup with another datagram. It
 /// equals Alertmanager's gossip interval.
 const REPORT_LEAD: Duration = Duration::from_millis(200);
+/// How much earlier than due a keepalive may be sent, to share a wakeup with a report. A keepalive
+/// that is due later takes the next report along instead.
+const KEEPALIVE_LEAD: Duration = REPORT_INTERVAL.saturating_sub(REPORT_LEAD);
 
 /// How long we wait for a datagram that later ones have overtaken, before it counts as lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
@@ -442,6 +445,14 @@ impl Timers {
     /// time.
     pub(super) fn reported(&mut self, now: Instant) {
         self.set(Timer::Report, self.report_near(now).unwrap_or(now).max(now) + REPORT_INTERVAL);
+    }
+
+    /// Makes the persistent keepalive due now, if it is due within [`KEEPALIVE_LEAD`].
+    pub(super) fn advance_keepalive(&mut self, now: Instant) {
+        let due = self.due.get(Timer::PersistentKeepalive as usize).copied().flatten();
+        if due.is_some_and(|due| due <= now + KEEPALIVE_LEAD) {
+            self.set(Timer::PersistentKeepalive, now);
+        }
     }
 
     /// Handles a resend of lost gossip.
