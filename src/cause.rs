@@ -605,7 +605,7 @@ causes! {
             /usr/share/doc/hushwire/docker/README.md",
     }
 
-    // Special cases of the causes above, which `doctor` must tell apart to say what explains what.
+    // Special cases of the causes above. The precedence table of `doctor` tells them apart.
     NoDropIn = "no_drop_in", Identified, "Container", AddLauncher {
         message: "{detail}",
         fix: "`hushwire attach docker:NAME` installs it",

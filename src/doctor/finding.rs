@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::cause::Cause;
 
-/// What a check has concluded. Only a failure changes the exit code.
+/// The result of a check. Only a failure changes the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Passed,
@@ -26,7 +26,7 @@ impl Verdict {
     }
 }
 
-/// All that `doctor` has found.
+/// The findings of one run, and their summary.
 pub(crate) struct Report {
     pub(crate) entries: Vec<Entry>,
     pub(crate) summary: Summary,

@@ -42,7 +42,7 @@ pub(crate) struct Elsewhere {
     pub(crate) listed: Option<Alive>,
 }
 
-/// What the launcher has done instead of starting Alertmanager on the overlay.
+/// The outcome of a launch that did not put Alertmanager on the overlay.
 pub(crate) enum Launch {
     /// It has refused a step of a migration, in these words.
     Refused {
@@ -100,7 +100,7 @@ pub(crate) struct OpenPort {
     pub(crate) is_cut_off: bool,
 }
 
-/// What starts Alertmanager, which decides how it gets the launcher.
+/// The owner of Alertmanager's process. The advice for adding the launcher depends on it.
 #[derive(Default)]
 pub(crate) enum Starter {
     #[default]

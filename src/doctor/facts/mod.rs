@@ -1,4 +1,4 @@
-//! What `doctor` knows, as plain data: `observe` fills it in, and `judge` reads it.
+//! The observations of `doctor`, as plain data. `observe` fills them in, and `judge` reads them.
 //!
 //! Nothing here does I/O. The default of each observation means that nothing is wrong, or that the
 //! probe did not apply, so a test sets only the fields that it is about.
@@ -25,7 +25,7 @@ use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::PeerStatus;
 use crate::health::warning::Warning;
 
-/// What the running hushwire and its files say. Every probe starts from these.
+/// The daemon's status and its configuration. Every probe starts from these.
 pub(crate) struct Facts {
     /// The name of the overlay interface.
     pub(crate) interface: String,

@@ -393,7 +393,7 @@ mod tests {
         rules.find_drop(&packet).map(|(_, rule)| rule.to_owned())
     }
 
-    /// Returns a listing whose input chain has these rules, and whose chain `wan` drops the range.
+    /// Returns a listing with these rules in its input chain. Its chain `wan` drops the range.
     fn listing(rules: &str) -> String {
         format!(
             "table inet host {{\n\tset bogons {{\n\t\ttype ipv4_addr\n\t\tflags interval\n\

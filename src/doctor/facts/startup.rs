@@ -26,7 +26,7 @@ pub(crate) struct Unit {
     pub(crate) restarts: Option<bool>,
 }
 
-/// What the next boot does with a unit.
+/// Whether a unit starts at the next boot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Boot {
     /// The unit is enabled, or another unit starts it.

@@ -57,7 +57,7 @@ pub(crate) enum Tunnel {
     },
 }
 
-/// What is wrong with an endpoint on the underlay.
+/// A fault of an endpoint on the underlay.
 pub(crate) enum Fault {
     /// The peer has no endpoint, and has not connected to us.
     NeverConnected,

@@ -45,11 +45,11 @@ pub(super) struct Check {
     pub(super) verdict: Verdict,
     pub(super) message: String,
     fix: Fix,
-    /// What the summary says of it, if it can keep the member down or lose its silences.
+    /// The text for the summary, if this finding can keep the member down or lose its silences.
     pub(super) risk: Option<String>,
 }
 
-/// What to do about a check. A deployment may replace the steps, and nothing else: whatever was
+/// The advice of a check. A deployment may replace the steps, and nothing else: whatever was
 /// found out about the cause belongs in the other fields.
 #[derive(Clone, Debug, Default)]
 struct Fix {

@@ -221,7 +221,7 @@ mod tests {
     use crate::cause::Cause;
     use crate::health::cluster::GossipPort;
 
-    /// Judges a machine whose firewall, of this tool, drops what the tunnel delivers.
+    /// Judges a machine on which this firewall tool drops packets from the tunnel.
     fn behind(tool: Tool, change: impl FnOnce(&mut Scene)) -> Findings {
         after(|scene| {
             scene.status().interface.gossip_port = GossipPort::Dropped;

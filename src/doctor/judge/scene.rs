@@ -37,7 +37,7 @@ const PATH: &str = "/etc/hushwire/hushwire.toml";
 /// The uid of Alertmanager.
 pub(super) const UID: u32 = 65534;
 
-/// What machine1 observes in a cluster of two.
+/// The observations of machine1, in a cluster of two.
 pub(super) struct Scene {
     pub(super) facts: Facts,
     pub(super) seen: Observations,
@@ -69,7 +69,7 @@ pub(super) fn unit(boot: Boot) -> Unit {
     Unit { name: "am.service".into(), boot, restarts: Some(true) }
 }
 
-/// What a test does to a healthy scene.
+/// A test's change to a healthy scene.
 pub(super) type Change = fn(&mut Scene);
 
 impl Scene {

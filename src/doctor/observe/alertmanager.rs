@@ -148,7 +148,7 @@ struct Inspector<'a> {
     own: SocketAddr,
 }
 
-/// What is visible only in the interface's network namespace.
+/// The observations that are possible only in the interface's network namespace.
 struct Inside {
     observed: Observed,
     /// The listening sockets, without those of other clusters.
