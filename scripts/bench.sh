@@ -18,10 +18,12 @@ readonly USAGE='usage: scripts/bench.sh [--quick] [--rounds N] [--readme] [--fro
   --functions  measures the most used functions, and counts their allocations
   --container  compares the idle CPU time for a container and for a service, on
                booted machines
-measures: tcp tcp4 udp ping start recovery idle size; hushwire alone: peers flows packet'
+measures: tcp tcp4 udp ping start recovery idle memory size
+  of hushwire alone: peers flows packet'
 readonly PROGRAMS=(ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   ping:iputils-ping ss:iproute2 wg:wireguard-tools iperf3:iperf3
-  haproxy:haproxy openssl:openssl strip:binutils gnuplot:gnuplot-nox cc:build-essential)
+  haproxy:haproxy openssl:openssl strip:binutils gnuplot:gnuplot-nox cc:build-essential
+  prometheus-alertmanager:prometheus-alertmanager)
 
 main() {
   case "${1-}" in

@@ -453,7 +453,7 @@ part_newer_alertmanager() {
 }
 
 part_bench() {
-  HUSHWIRE=target/image/hushwire with_tun scripts/bench.sh --quick start
+  HUSHWIRE=target/image/hushwire with_tun scripts/bench.sh --quick start idle
 }
 
 part_fuzz_build() {

@@ -26,8 +26,12 @@ pub(crate) struct Pace {
     pub(crate) load_seconds: u64,
     /// Duration of a stream of UDP datagrams.
     pub(crate) flood: Duration,
-    /// Duration of gossip without other traffic.
+    /// Duration of imitated gossip without other traffic.
     pub(crate) idle: Duration,
+    /// How long a new cluster of Alertmanagers settles before it is measured.
+    pub(crate) cluster_settle: Duration,
+    /// How long it is measured. Its probes every 6 s and its exchanges every 5 s repeat after 30 s.
+    pub(crate) cluster_idle: Duration,
     /// Number of echo requests.
     pub(crate) pings: usize,
     /// Longest time to wait for a tunnel that was killed.
@@ -41,6 +45,8 @@ const FULL: Pace = Pace {
     load_seconds: 4,
     flood: seconds(3),
     idle: seconds(10),
+    cluster_settle: seconds(12),
+    cluster_idle: seconds(30),
     pings: 2000,
     recovery_limit: seconds(20),
     whole_curves: true,
@@ -50,6 +56,8 @@ const QUICK: Pace = Pace {
     load_seconds: 1,
     flood: millis(300),
     idle: millis(1000),
+    cluster_settle: seconds(1),
+    cluster_idle: seconds(2),
     pings: 100,
     recovery_limit: millis(500),
     whole_curves: false,

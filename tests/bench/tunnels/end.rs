@@ -22,6 +22,7 @@ pub(crate) struct End<'m> {
     process: Process,
     /// Holds the configuration.
     directory: Scratch,
+    environment: Vec<(&'static str, String)>,
 }
 
 impl<'m> End<'m> {
@@ -32,12 +33,23 @@ impl<'m> End<'m> {
         own: &Identity,
         peers: &[&Identity],
     ) -> Self {
+        Self::start_with(implementation, machine, own, peers, Vec::new())
+    }
+
+    /// Does the same with more environment variables.
+    pub(crate) fn start_with(
+        implementation: Implementation,
+        machine: &'m Machine,
+        own: &Identity,
+        peers: &[&Identity],
+        environment: Vec<(&'static str, String)>,
+    ) -> Self {
         let directory = match implementation {
             Implementation::Hushwire => files_for_hushwire(own, peers),
             _ => files_for_wg(own, peers),
         };
-        let process = serve(implementation, machine, &directory);
-        Self { implementation, machine, process, directory }
+        let process = serve(implementation, machine, &directory, &environment);
+        Self { implementation, machine, process, directory, environment }
     }
 
     /// Waits until the device is ready, and configures it unless it has done that itself.
@@ -72,7 +84,7 @@ impl<'m> End<'m> {
     /// Kills the program with SIGKILL, and starts it again at once.
     pub(crate) fn kill_and_restart(&mut self) {
         self.process.kill();
-        self.process = serve(self.implementation, self.machine, &self.directory);
+        self.process = serve(self.implementation, self.machine, &self.directory, &self.environment);
         self.configure();
     }
 
@@ -84,6 +96,23 @@ impl<'m> End<'m> {
     pub(crate) fn machine(&self) -> &Machine {
         self.machine
     }
+}
+
+/// Returns the flags that hushwire's launcher gives a machine's Alertmanager: addresses and timers.
+pub(crate) fn launcher_flags(
+    machine: &Machine,
+    own: &Identity,
+    peers: &[&Identity],
+) -> Vec<String> {
+    let directory = files_for_hushwire(own, peers);
+    let hushwire = Implementation::Hushwire.program().expect("hushwire has a program");
+    // Without a running tunnel, the launcher finds its `[[peer]]` block by the host name.
+    let script = "hostname \"$0\"; \"$1\" exec --dry-run --config \"$2\" -- alertmanager";
+    let mut command = machine.command("unshare");
+    command.args(["--uts", "sh", "-ec", script, &own.name]).arg(hushwire);
+    let line = succeed(command.arg(directory.path().join("hushwire.toml")));
+    assert!(line.contains("--cluster.peer="), "Alertmanager would run alone: {line}");
+    line.split_whitespace().skip(1).map(str::to_owned).collect()
 }
 
 /// Writes the key, and the file of the quick start. Its filter also allows iperf3.
@@ -110,12 +139,19 @@ fn files_for_wg(own: &Identity, peers: &[&Identity]) -> Scratch {
     directory
 }
 
-fn serve(implementation: Implementation, machine: &Machine, directory: &Scratch) -> Process {
+fn serve(
+    implementation: Implementation,
+    machine: &Machine,
+    directory: &Scratch,
+    environment: &[(&str, String)],
+) -> Process {
     let program = implementation.program().expect("a WireGuard tunnel has a program");
     let config = directory.path().join("hushwire.toml").display().to_string();
     let mut arguments = implementation.arguments().to_vec();
     if implementation == Implementation::Hushwire {
         arguments.extend(["--config", &config]);
     }
-    machine.start(&program.display().to_string(), &arguments)
+    let mut command = machine.command(&program.display().to_string());
+    command.args(arguments).envs(environment.iter().cloned());
+    Process::start(&format!("{} on {}", implementation.name(), machine.name), &mut command)
 }

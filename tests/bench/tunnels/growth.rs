@@ -63,7 +63,7 @@ pub(crate) const ALL: &[Curve] = &[
         run: peers,
         lines: &[
             line("peers_cpu_us", "a lone packet, CPU µs", 1),
-            line("peers_idle_ms", "idle gossip, CPU ms in 10 s", 1),
+            line("peers_idle_ms", "imitated gossip, CPU ms in 10 s", 1),
             line("peers_rss_mib", "memory (RSS), MiB", 1),
         ],
     },

@@ -15,7 +15,8 @@
 //!
 //! - [`implementation`]: the compared programs; [`end`]: their configuration and start
 //! - [`link`]: the topology above; [`traffic`]: the traffic through it
-//! - [`measures`]: the comparison; [`growth`]: curves of hushwire alone
+//! - [`measures`]: the comparison; [`cluster`]: its part with real Alertmanagers
+//! - [`growth`]: curves of hushwire alone
 //! - [`results`]: samples and medians; [`table`] and [`picture`]: their presentation
 //!
 //! In each round, every measure runs for all programs before the next measure begins, so that other
@@ -25,6 +26,7 @@
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock and the environment")]
 
 mod arguments;
+mod cluster;
 mod end;
 mod growth;
 mod haproxy;
@@ -43,8 +45,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::ExitCode;
 
-use arguments::Arguments;
+use arguments::{Arguments, Pace};
 use implementation::Implementation;
+use measures::Run;
 use results::Results;
 
 /// The root of the repository.
@@ -95,21 +98,13 @@ fn measure(arguments: &Arguments) -> Results {
         for measure in measures::ALL.iter().filter(|measure| arguments.wants(measure.name)) {
             let mut order = present.clone();
             order.rotate_left(round % present.len());
-            for implementation in order.into_iter().filter(|one| measure.of.contains(one)) {
-                let what =
-                    format!("round {}: {}, {}", round + 1, measure.name, implementation.name());
-                eprintln!("{what}");
-                let samples =
-                    attempt(&what, &mut results, || (measure.run)(implementation, &arguments.pace));
-                for (metric, value) in samples.into_iter().flatten() {
-                    results.add(metric, implementation, value);
-                }
-            }
+            order.retain(|one| measure.of.contains(one));
+            let what = format!("round {}: {}", round + 1, measure.name);
+            compare(&what, measure.run, &order, &arguments.pace, &mut results);
         }
         for curve in growth::ALL.iter().filter(|curve| arguments.wants(curve.name)) {
             for size in curve.sizes_for(&arguments.pace) {
                 let what = format!("round {}: hushwire, {size} {}", round + 1, curve.name);
-                eprintln!("{what}");
                 let samples = attempt(&what, &mut results, || (curve.run)(size, &arguments.pace));
                 for (metric, value) in samples.into_iter().flatten() {
                     results.add_growth(metric, size, value);
@@ -120,8 +115,27 @@ fn measure(arguments: &Arguments) -> Results {
     results
 }
 
+/// Runs one measure for these programs, and records their samples.
+fn compare(what: &str, run: Run, programs: &[Implementation], pace: &Pace, results: &mut Results) {
+    let samples = match run {
+        Run::InTurn(run) => {
+            let one = |&one: &Implementation| {
+                attempt(&format!("{what}, {}", one.name()), results, || run(one, pace))
+            };
+            programs.iter().map(one).map(Option::unwrap_or_default).collect()
+        }
+        Run::Together(run) => attempt(what, results, || run(programs, pace)).unwrap_or_default(),
+    };
+    for (&implementation, samples) in programs.iter().zip(samples) {
+        for (metric, value) in samples {
+            results.add(metric, implementation, value);
+        }
+    }
+}
+
 /// Runs a measurement. A panic is recorded as a failure, and does not stop the others.
 fn attempt<T>(what: &str, results: &mut Results, run: impl FnOnce() -> T) -> Option<T> {
+    eprintln!("{what}");
     let result = catch_unwind(AssertUnwindSafe(run));
     if result.is_err() {
         results.failures.push(what.to_owned());

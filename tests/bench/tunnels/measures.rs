@@ -7,9 +7,10 @@ use std::thread;
 use std::time::Instant;
 
 use crate::arguments::Pace;
+use crate::cluster;
 use crate::implementation::Implementation;
 use crate::link::{Link, Tunnel};
-use crate::support::process::{finish, proportional, resident};
+use crate::support::process::{finish, proportional};
 use crate::support::{Scratch, millis, seconds};
 use crate::traffic::{self, Direction, EchoClient, SetOnDrop, Target, Transfer, ping, with_echo};
 
@@ -21,10 +22,20 @@ pub(crate) struct Measure {
     pub(crate) name: &'static str,
     /// What it compares.
     pub(crate) of: &'static [Implementation],
-    pub(crate) run: fn(Implementation, &Pace) -> Samples,
+    pub(crate) run: Run,
     /// The metrics of its samples, in the order of the table.
     pub(crate) metrics: &'static [Metric],
 }
+
+/// The function of a measure.
+#[derive(Clone, Copy)]
+pub(crate) enum Run {
+    /// Measures one program after the other.
+    InTurn(fn(Implementation, &Pace) -> Samples),
+    /// Measures all programs at the same time, and returns their samples in the same order.
+    Together(fn(&[Implementation], &Pace) -> Vec<Samples>),
+}
+use Run::{InTurn, Together};
 
 /// A metric and its presentation.
 pub(crate) struct Metric {
@@ -52,7 +63,7 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "tcp",
         of: Implementation::ALL,
-        run: tcp,
+        run: InTurn(tcp),
         metrics: &[
             new("tcp_gbps", "TCP, 1 stream, Gbit/s", More, 2),
             new("tcp_cpu_s_per_gb", "  CPU, both ends, s per GB", Less, 2),
@@ -63,7 +74,7 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "tcp4",
         of: Implementation::ALL,
-        run: tcp4,
+        run: InTurn(tcp4),
         metrics: &[
             new("tcp4_gbps", "TCP, 4 streams, Gbit/s", More, 2),
             new("tcp4_cpu_s_per_gb", "  CPU, both ends, s per GB", Less, 2),
@@ -74,7 +85,7 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "udp",
         of: Implementation::FOR_PACKETS,
-        run: udp,
+        run: InTurn(udp),
         metrics: &[
             new("udp64_pps", "UDP 64 B flat out, delivered/s", More, 0),
             new("udp1400_pps", "UDP 1,400 B flat out, delivered/s", More, 0),
@@ -84,7 +95,7 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "ping",
         of: Implementation::FOR_PACKETS,
-        run: pings,
+        run: InTurn(pings),
         metrics: &[
             new("ping_us", "ping, median µs", Less, 0),
             new("ping_p99_us", "  99th percentile", Less, 0),
@@ -95,13 +106,13 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "start",
         of: Implementation::TUNNELS,
-        run: start,
+        run: InTurn(start),
         metrics: &[new("start_ms", "start to first answer, ms", Less, 0)],
     },
     Measure {
         name: "recovery",
         of: Implementation::TUNNELS,
-        run: recovery,
+        run: InTurn(recovery),
         metrics: &[
             new("recovery_one_ms", "killed; survivor sends, ms", Less, 0),
             new("recovery_both_ms", "killed; both send, ms", Less, 0),
@@ -110,17 +121,26 @@ pub(crate) const ALL: &[Measure] = &[
     Measure {
         name: "idle",
         of: Implementation::TUNNELS,
-        run: idle,
+        run: Together(cluster::idle),
         metrics: &[
-            new("idle_cpu_ms", "idle gossip, CPU ms in 10 s", Less, 1),
-            new("rss_mib", "memory idle (RSS), MiB", Less, 1),
-            new("pss_mib", "  after load (PSS)", Less, 1),
+            new("idle3_cpu_ms", "3 idle members, CPU ms in 10 s", Less, 1),
+            new("idle3_rss_mib", "  RSS, MiB", Less, 1),
+            new("idle3_private_mib", "  private memory, MiB", Less, 1),
+            new("idle10_cpu_ms", "10 idle members, CPU ms in 10 s", Less, 1),
+            new("idle10_rss_mib", "  RSS, MiB", Less, 1),
+            new("idle10_private_mib", "  private memory, MiB", Less, 1),
         ],
+    },
+    Measure {
+        name: "memory",
+        of: Implementation::TUNNELS,
+        run: InTurn(memory),
+        metrics: &[new("pss_mib", "memory after load (PSS), MiB", Less, 1)],
     },
     Measure {
         name: "size",
         of: Implementation::TUNNELS,
-        run: size,
+        run: InTurn(size),
         metrics: &[new("size_mib", "binary, stripped, MiB", Less, 1)],
     },
 ];
@@ -259,21 +279,12 @@ fn recovery(implementation: Implementation, pace: &Pace) -> Samples {
     vec![("recovery_one_ms", one(false)), ("recovery_both_ms", one(true))]
 }
 
-fn idle(implementation: Implementation, pace: &Pace) -> Samples {
+/// Measures the mean memory of both ends after a transfer.
+fn memory(implementation: Implementation, pace: &Pace) -> Samples {
     let link = Link::new();
     let tunnel = up(&link, implementation);
-    let (left, right) = (tunnel.left_address(), tunnel.right_address());
-    // Meanwhile, memory that only the start needed is released.
-    let members = traffic::Members::start([(&link.left, &left), (&link.right, &right)]);
-    let at_rest = mean(&tunnel, resident);
-    let (_, used) = tunnel.processor_time(|| members.gossip(pace.idle));
-    let used = used.unwrap_or_default().as_secs_f64() * 1000.0 / 2.0;
     traffic::tcp(&tunnel, Direction::LeftToRight, 4, pace.load_seconds);
-    vec![
-        ("idle_cpu_ms", used * 10.0 / pace.idle.as_secs_f64()),
-        ("rss_mib", at_rest),
-        ("pss_mib", mean(&tunnel, proportional)),
-    ]
+    vec![("pss_mib", mebibytes(tunnel.processes().into_iter().map(proportional).sum()) / 2.0)]
 }
 
 fn size(implementation: Implementation, _: &Pace) -> Samples {
@@ -298,11 +309,6 @@ pub(crate) fn up(link: &Link, implementation: Implementation) -> Tunnel<'_> {
     let answered = with_echo(&link.right, || client.request(seconds(20), &never));
     assert!(answered.is_some(), "{implementation:?}: no answer in 20 s");
     tunnel
-}
-
-/// Returns the mean of both ends in MiB, each with all of its processes.
-fn mean(tunnel: &Tunnel<'_>, bytes: fn(u32) -> u64) -> f64 {
-    mebibytes(tunnel.processes().into_iter().map(bytes).sum()) / 2.0
 }
 
 pub(crate) fn mebibytes(bytes: u64) -> f64 {

@@ -41,7 +41,7 @@ const BARS: [(&str, &str, f64, usize); 6] = [
     ("tcp_cpu_s_per_gb", "TCP, CPU s per GB", 1.0, 1),
     ("ping_us", "ping at rest, µs", 1.0, 0),
     ("ping_load_us", "ping beside TCP, ms", 1e3, 1),
-    ("idle_cpu_ms", "idle gossip, CPU ms in 10 s", 1.0, 1),
+    ("idle3_cpu_ms", "3 idle members, CPU ms in 10 s", 1.0, 1),
 ];
 
 /// Panels with a curve of hushwire, with evenly spaced sizes: metric, title, divisor of the values.
