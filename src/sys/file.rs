@@ -31,8 +31,7 @@ pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     // An anonymous pipe, as in `--config <(ssh …)`, already has a writer, which may be slow. So the
     // timeout does not apply to it.
-    let has_writer =
-        rustix::fs::fstatfs(&file).is_ok_and(|found| i128::from(found.f_type) == PIPES);
+    let has_writer = rustix::fs::fstatfs(&file).is_ok_and(|stat| i128::from(stat.f_type) == PIPES);
     read_stream(TimedReader(file, (!has_writer).then_some(WRITER_TIMEOUT)), max_len)
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn read_response(mut stream: impl Read) -> io::Result<Response> {
         _ if response.body.len() > MAX_BODY_LEN => {
             Err(io::Error::other("the response is too long"))
         }
-        _ if content_length.is_some_and(|it| response.body.len() < it) => {
+        _ if content_length.is_some_and(|expected| response.body.len() < expected) => {
             Err(ErrorKind::UnexpectedEof.into())
         }
         _ => Ok(response),
@@ -82,7 +82,7 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<(Response, Option<usize>)>> {
     let parsed = head.parse(bytes).map_err(|_| ErrorKind::InvalidData)?;
     let httparse::Status::Complete(head_len) = parsed else { return Ok(None) };
     let header = |name| {
-        let header = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
+        let header = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         str::from_utf8(header.value).ok()
     };
     let response = Response {
@@ -90,7 +90,7 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<(Response, Option<usize>)>> {
         location: header("location").map(str::to_owned),
         body: bytes.get(head_len..).unwrap_or_default().to_vec(),
     };
-    Ok(Some((response, header("content-length").and_then(|it| it.parse().ok()))))
+    Ok(Some((response, header("content-length").and_then(|length| length.parse().ok()))))
 }
 
 #[cfg(test)]

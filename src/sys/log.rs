@@ -94,7 +94,7 @@ struct Log {
 impl Log {
     fn new(stderr: OwnedFd) -> Self {
         let is_blocking = |kind| matches!(kind, FileType::Fifo | FileType::CharacterDevice);
-        let kind = rustix::fs::fstat(&stderr).map(|found| FileType::from_raw_mode(found.st_mode));
+        let kind = rustix::fs::fstat(&stderr).map(|stat| FileType::from_raw_mode(stat.st_mode));
         let own = kind.is_ok_and(is_blocking).then(|| open_again(&stderr).ok()).flatten();
         Self { stderr, own, waiting: Vec::new(), lost: 0 }
     }

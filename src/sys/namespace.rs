@@ -40,8 +40,9 @@ impl Namespace {
 
     /// Returns true if both are the same namespace.
     pub fn is(&self, other: &Self) -> bool {
-        let id = |this: &Self| this.0.metadata().map(|found| (found.dev(), found.ino()));
-        matches!((id(self), id(other)), (Ok(one), Ok(two)) if one == two)
+        let id =
+            |Self(file): &Self| file.metadata().map(|metadata| (metadata.dev(), metadata.ino()));
+        matches!((id(self), id(other)), (Ok(ours), Ok(theirs)) if ours == theirs)
     }
 
     /// Runs `work` on a temporary thread in the namespace.

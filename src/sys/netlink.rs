@@ -205,7 +205,7 @@ pub fn attribute(number: u16, value: &[u8]) -> Vec<u8> {
 
 /// Returns the value of the attribute with this number.
 pub fn value(list: &[u8], number: u16) -> Option<&[u8]> {
-    attributes(list).find(|(other, _)| *other == number).map(|(_, value)| value)
+    attributes(list).find(|(kind, _)| *kind == number).map(|(_, value)| value)
 }
 
 /// Returns the number and the value of each attribute in a list.

@@ -12,7 +12,8 @@ pub(crate) fn map<I: Send, T: Send>(
 ) -> Vec<T> {
     thread::scope(|scope| {
         let work = &work;
-        let threads: Vec<_> = items.into_iter().map(|it| scope.spawn(move || work(it))).collect();
+        let threads: Vec<_> =
+            items.into_iter().map(|item| scope.spawn(move || work(item))).collect();
         threads.into_iter().map(join).collect()
     })
 }

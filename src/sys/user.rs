@@ -51,10 +51,12 @@ impl User {
             })?;
 
         let memberships = records(group_file).filter_map(|fields| match *fields.as_slice() {
-            [_, _, gid, members] if members.split(',').any(|it| it == name) => parse_id(gid),
+            [_, _, gid, members] if members.split(',').any(|member| member == name) => {
+                parse_id(gid)
+            }
             _ => None,
         });
-        let groups = [gid].into_iter().chain(memberships.filter(|other| *other != gid)).collect();
+        let groups = [gid].into_iter().chain(memberships.filter(|group| *group != gid)).collect();
         Some(Self { uid, gid, groups, home: home.to_owned() })
     }
 

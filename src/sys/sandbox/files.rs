@@ -87,17 +87,19 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
     if hidden.is_empty() {
         return Ok(());
     }
-    let is_hidden = |path: &Path| hidden.iter().any(|it| path.starts_with(it));
+    let is_hidden = |path: &Path| hidden.iter().any(|prefix| path.starts_with(prefix));
     let ancestors: BTreeSet<_> = hidden.iter().flat_map(|path| path.ancestors()).collect();
     let directories = ancestors.iter().filter(|directory| !is_hidden(directory));
-    let entries = directories.filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
+    let entries =
+        directories.filter_map(|directory| fs::read_dir(directory).ok()).flatten().flatten();
     // Skip symbolic links: a rule for a link would allow its target, which may be hidden.
-    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|it| !it.is_symlink()));
-    let others = entries.map(|entry| entry.path()).filter(|it| !ancestors.contains(it.as_path()));
+    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|kind| !kind.is_symlink()));
+    let allowed =
+        entries.map(|entry| entry.path()).filter(|path| !ancestors.contains(path.as_path()));
     let restrict = || {
         let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
         let mut rules = ruleset.handle_access(AccessFs::ReadFile)?.create()?;
-        for opened in others.filter_map(|path| PathFd::new(path).ok()) {
+        for opened in allowed.filter_map(|path| PathFd::new(path).ok()) {
             // Ignore errors: Landlock refuses rules for some files, such as a mounted namespace.
             let _ = (&mut rules).add_rule(PathBeneath::new(opened, AccessFs::ReadFile));
         }

@@ -118,7 +118,10 @@ fn install(mut program: Vec<sock_filter>) -> io::Result<bool> {
 fn isolation_rules() -> [Rule; 4] {
     let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
     [
-        (libc::SYS_socket, families.map(|it| Condition::IsNot(argument(0), it as u32)).into()),
+        (
+            libc::SYS_socket,
+            families.map(|family| Condition::IsNot(argument(0), family as u32)).into(),
+        ),
         // Deny socketpair too, because its datagram sockets can send to any other Unix socket.
         (libc::SYS_socketpair, Vec::new()),
         (libc::SYS_execve, Vec::new()),
@@ -155,7 +158,8 @@ fn common_rules(own: u32) -> Vec<Rule> {
     // These ioctls could inject input or signals into the terminal from which root has started
     // hushwire.
     let for_terminal = [libc::TIOCSTI, libc::TIOCLINUX, libc::TIOCSPGRP, libc::TIOCSWINSZ];
-    for request in for_owner.into_iter().chain(for_terminal.map(|it| it as u32)).chain([TIOCSIG]) {
+    let for_terminal = for_terminal.map(|request| request as u32);
+    for request in for_owner.into_iter().chain(for_terminal).chain([TIOCSIG]) {
         rules.push((libc::SYS_ioctl, vec![Is(second, request)]));
     }
     rules
