@@ -31,8 +31,7 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
     // systemd holds the TUN and the UDP sockets between two starts of the service, which is no
     // conflict.
-    let is_stored =
-        matches!(&taken_name, Some(Error::Busy { owner: Some(it), .. }) if it.command == "systemd");
+    let is_stored = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
 
     let mut found = Vec::from_iter(taken_name.filter(|_| !is_stored).map(from_error));
     found.extend(ipv6(config).map(from_error));
@@ -52,11 +51,14 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
 
 /// Returns a conflict for each address of another interface that lies in the overlay.
 fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
-    let others = overlay::addresses_of_others(|other, group| {
+    let others = overlay::addresses_of_others(|interface, group| {
         // Another process may have renamed the interface, which keeps its group.
-        own_names.iter().any(|name| overlay::is_hushwires(name, group) || name == other)
+        own_names.iter().any(|name| overlay::is_hushwires(name, group) || name == interface)
     });
-    others.iter().filter_map(|(address, other)| Warning::overlap(config, *address, other)).collect()
+    others
+        .iter()
+        .filter_map(|(address, interface)| Warning::overlap(config, *address, interface))
+        .collect()
 }
 
 /// Returns a conflict if the configured namespace is missing. A permission error does not count.

@@ -125,7 +125,7 @@ fn unreadable_table(error: overlay::Error) -> Table {
             Table::Denied
         }
         overlay::Error::Firewall(error) => Table::Refused(error.to_string()),
-        other => Table::Unreadable(other.to_string()),
+        error => Table::Unreadable(error.to_string()),
     }
 }
 

@@ -90,9 +90,10 @@ impl DropCounters {
         let port = status.interface.listen_port.to_string();
         let rules = Ruleset::from_nft(&output("nft", &["--terse", "list", "ruleset"]));
         for (rule, packets) in rules.counted_drops() {
-            let names = |word: &str| rule.split([' ', ',']).any(|other| other == word);
-            let is_named =
-                |peer: &&PeerStatus| peer.endpoint.is_some_and(|at| names(&at.ip().to_string()));
+            let names = |word: &str| rule.split([' ', ',']).any(|token| token == word);
+            let is_named = |peer: &&PeerStatus| {
+                peer.endpoint.is_some_and(|endpoint| names(&endpoint.ip().to_string()))
+            };
             let peer = status.peers.iter().find(is_named);
             if peer.is_some() || names(&port) {
                 add(Cause::DropRule, &format!("`{rule}`"), Scope::Any, peer, packets);
@@ -165,8 +166,9 @@ fn parse_named(text: &str) -> BTreeMap<String, u64> {
     while let Some(line) = lines.next() {
         let (prefix, names, numbers) = match line.split_once(':') {
             Some((prefix, names)) => {
-                let numbers = lines.next().and_then(|it| it.split_once(':')).unwrap_or_default();
-                (prefix, names, numbers.1)
+                let (_, numbers) =
+                    lines.next().and_then(|line| line.split_once(':')).unwrap_or_default();
+                (prefix, names, numbers)
             }
             None => {
                 let (name, number) = line.split_once(char::is_whitespace).unwrap_or_default();
@@ -188,7 +190,7 @@ fn parse_named(text: &str) -> BTreeMap<String, u64> {
 /// for each CPU.
 fn conntrack_drops(table: &str) -> u64 {
     let mut rows = table.lines().map(str::split_whitespace);
-    let column = rows.next().and_then(|mut names| names.position(|it| it == "drop"));
+    let column = rows.next().and_then(|mut names| names.position(|name| name == "drop"));
     rows.filter_map(|mut row| u64::from_str_radix(row.nth(column?)?, 16).ok()).sum()
 }
 

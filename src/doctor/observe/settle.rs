@@ -44,9 +44,9 @@ pub(super) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
 fn is_settled(status: &DaemonState, cluster: Option<&Cluster>) -> bool {
     // Check that our own report agrees with the status. The reports are cached for a moment, and a
     // tunnel may have come up between the two requests.
-    let mut machines = cluster.iter().flat_map(|it| &it.machines);
-    let own = machines.find(|it| it.public_key == status.interface.public_key);
-    let is_current = own.and_then(|it| it.report.as_ref()).is_none_or(|report| {
+    let mut machines = cluster.iter().flat_map(|cluster| &cluster.machines);
+    let own = machines.find(|machine| machine.public_key == status.interface.public_key);
+    let is_current = own.and_then(|machine| machine.report.as_ref()).is_none_or(|report| {
         let reported = report.peers.iter().map(|peer| peer.down_for.is_none());
         reported.eq(status.peers.iter().map(|peer| peer.up))
     });

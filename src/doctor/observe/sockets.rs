@@ -37,7 +37,7 @@ pub(super) fn retain_reachable_gossip(
 
     listeners.retain(|listener| {
         let (ip, port) = (listener.address.ip(), listener.address.port());
-        let is_open = !ip.is_loopback() && !protected.iter().any(|(other, _)| *other == ip);
+        let is_open = !ip.is_loopback() && !protected.iter().any(|(address, _)| *address == ip);
         config.gossip.ports.contains(&port) && (own_ips.contains(&ip) || is_open)
     });
 }
@@ -53,7 +53,7 @@ pub(super) fn remove_other_clusters(
     process: Option<Process>,
 ) {
     let is_other_alertmanager =
-        |other: Process| process.is_some_and(|process| process != other) && other.may_gossip();
+        |owner: Process| process.is_some_and(|process| process != owner) && owner.may_gossip();
     let has_udp = |address| all.iter().any(|socket| socket.address == address && !socket.is_tcp);
 
     let mut others = Vec::new();

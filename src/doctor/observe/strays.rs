@@ -122,7 +122,8 @@ impl Survey {
             return StrayState::Unknown;
         }
 
-        let names: BTreeSet<_> = self.lists().flatten().filter(|(at, _)| *at == address).collect();
+        let names: BTreeSet<_> =
+            self.lists().flatten().filter(|(advertised, _)| *advertised == address).collect();
         let state = || {
             if !census::live(names, &self.label).is_empty() {
                 StrayState::Live

@@ -50,7 +50,7 @@ fn resolve(machine: &Peer) -> Endpoints {
 fn strict_uplink(own: &Endpoints) -> Option<StrictUplink> {
     let defaults = default_interfaces(&kernel::read_net("route"));
     let mut local = overlay::addresses_of_others(overlay::is_hushwires);
-    local.retain(|(address, _)| address.is_ipv4() && own.iter().any(|all| all.contains(address)));
+    local.retain(|(address, _)| address.is_ipv4() && own.iter().any(|ips| ips.contains(address)));
     // If this machine is behind a NAT router, no interface has an endpoint's address. Then consider
     // every interface with a default route.
     let uplinks = if local.is_empty() {
