@@ -63,7 +63,7 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
 /// Formats a Unix time as a time of day. Adds the date or the zone if it differs from the date or
 /// zone of the reference time `context`.
 pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
-    let [at, context] = [unix, context].map(|it| timestamp(it.cast_signed()));
+    let [at, context] = [unix, context].map(|seconds| timestamp(seconds.cast_signed()));
     let (local, info) = (zone.to_datetime(at), zone.to_offset_info(at));
     let mut text = format!("{:02}:{:02}:{:02}", local.hour(), local.minute(), local.second());
     if local.date() != zone.to_datetime(context).date() {
@@ -78,7 +78,7 @@ pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
 /// Returns two Unix times with date and zone, such as
 /// `2026-12-22 03:07:00 to 03:18:00 CET (UTC+01:00)`.
 pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
-    let [start, end] = [from, to].map(|it| timestamp(it.cast_signed()));
+    let [start, end] = [from, to].map(|seconds| timestamp(seconds.cast_signed()));
     let name = |at| {
         let info = zone.to_offset_info(at);
         let minutes = info.offset().seconds() / 60;
@@ -179,7 +179,8 @@ fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String
     // standard time and its daylight saving time.
     let seasons = (0..4).map(|quarter| timestamp(now.cast_signed() - quarter * 91 * DAY));
     let mut infos = seasons.map(|at| local.to_offset_info(at));
-    let own = infos.find(|it| it.abbreviation().eq_ignore_ascii_case(name)).map(|it| it.offset());
+    let own =
+        infos.find(|info| info.abbreviation().eq_ignore_ascii_case(name)).map(|info| info.offset());
     let common = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
     match own.or_else(|| Offset::from_seconds(common?.1 * 60).ok()) {
         Some(offset) => Ok(TimeZone::fixed(offset)),
@@ -241,7 +242,8 @@ impl<'a> Fields<'a> {
     fn add(&mut self, word: &'a str) -> Option<()> {
         let lower = word.to_ascii_lowercase();
         let position = |names: &str| {
-            let abbreviation = Some(lower.trim_end_matches('.')).filter(|it| it.len() >= 3)?;
+            let abbreviation =
+                Some(lower.trim_end_matches('.')).filter(|prefix| prefix.len() >= 3)?;
             names.split(' ').position(|name| name.starts_with(abbreviation))
         };
         if word.starts_with(|c: char| c.is_ascii_digit()) {
@@ -327,7 +329,7 @@ fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
 /// Returns true for a date such as `03/04/2026`, which is in March or in April.
 fn is_ambiguous_date(word: &str) -> bool {
     let parts: Option<Vec<u16>> = word.split(['/', '-']).map(number).collect();
-    matches!(parts.as_deref(), Some([one @ 1..=12, other @ 1..=12, _]) if one != other)
+    matches!(parts.as_deref(), Some([first @ 1..=12, second @ 1..=12, _]) if first != second)
 }
 
 /// Parses `z`, `utc`, `+01`, `-0500`, `+05:30` or `gmt+1`, in lower case.
