@@ -64,7 +64,7 @@ pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
     let answers = take(&peers, label, QUERY_TIMEOUT);
     let mut outside = PeersOutside::default();
     for (peer, answer) in peers.into_iter().zip(answers) {
-        match answer.map(|it| it.identity) {
+        match answer.map(|answer| answer.identity) {
             Ok(Some((advertised, _))) if !config.is_in_overlay(advertised.ip()) => {
                 outside.names.push(peer.name)
             }

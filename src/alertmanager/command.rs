@@ -79,7 +79,7 @@ fn has_name(path: &Path) -> bool {
 /// Returns the file that a word would execute.
 pub(super) fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
     let is_executable = |path: &PathBuf| {
-        path.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+        path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
     if word.as_bytes().contains(&b'/') {
         return Some(PathBuf::from(word)).filter(is_executable);

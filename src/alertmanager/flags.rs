@@ -149,14 +149,17 @@ impl Flags {
         let Some(text) = self.value(LISTEN) else { return Some(everywhere(DEFAULT_GOSSIP_PORT)) };
         let port = text.rsplit_once(':')?.1.parse().ok()?;
         Some(
-            parse_address(&text).filter(|it| !it.ip().is_unspecified()).unwrap_or(everywhere(port)),
+            parse_address(&text)
+                .filter(|address| !address.ip().is_unspecified())
+                .unwrap_or(everywhere(port)),
         )
     }
 
     /// Returns true if these flags make Alertmanager bind a socket to this address.
     pub(crate) fn listens_on(&self, socket: SocketAddr) -> bool {
         // On a kernel without IPv6, the socket for all addresses is `0.0.0.0`.
-        let is_everywhere = |it: SocketAddr| it.ip().is_unspecified() && it.port() == socket.port();
+        let is_everywhere =
+            |address: SocketAddr| address.ip().is_unspecified() && address.port() == socket.port();
         self.listen_address()
             .is_some_and(|own| own == socket || is_everywhere(own) && is_everywhere(socket))
     }
@@ -239,7 +242,7 @@ impl Flags {
             Migration::Listen => {
                 let advertised = self.value(ADVERTISE).filter(|value| !value.is_empty());
                 let advertised =
-                    advertised.or_else(|| self.value(LISTEN).filter(|it| is_specific(it)));
+                    advertised.or_else(|| self.value(LISTEN).filter(|listen| is_specific(listen)));
                 flags.extend(advertised.map(|address| format!("{ADVERTISE}={address}")));
                 flags.extend(self.addresses().into_iter().filter(|flag| flag.starts_with(PEER)));
             }
@@ -303,7 +306,7 @@ pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
     let mut seconds = 0.0;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
-        let end = rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len());
+        let end = rest.find(|c: char| !c.is_alphabetic()).unwrap_or(rest.len());
         let (unit, rest) = rest.split_at(end);
         let unit = match unit {
             "ms" => 0.001,

@@ -485,7 +485,7 @@ fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Excep
 /// container's namespace.
 fn proxy_holds_host_port(port: u16) -> bool {
     let on_host = Process { pid: std::process::id() }.in_its_netns(listeners::all);
-    let on_port = on_host.into_iter().flatten().filter(|it| it.address.port() == port);
+    let on_port = on_host.into_iter().flatten().filter(|listener| listener.address.port() == port);
     on_port.filter_map(|listener| listener.process).any(is_proxy)
 }
 
@@ -510,7 +510,9 @@ pub(crate) fn processes() -> Vec<Process> {
     let local = discover::processes().filter(Process::may_gossip).filter(is_local);
     // A process without Alertmanager's name must own a gossip port. The listen flag alone does not
     // tell a renamed binary from the script that starts it.
-    local.filter(|it| it.is_alertmanager() || observed::owns_gossip_port(*it)).collect()
+    local
+        .filter(|process| process.is_alertmanager() || observed::owns_gossip_port(*process))
+        .collect()
 }
 
 /// Returns true if the rules of `strict` for these users apply to a gossip port.

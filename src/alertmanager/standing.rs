@@ -123,9 +123,10 @@ impl Standing {
             let label = flags.label();
             let query = || (census::peers_outside(config, &label), observed.members(&label));
             let (peers, listed) = process.in_its_netns(query).ok_or_else(silent)?;
-            let has_moved = |address| listed.iter().flatten().any(|(at, _)| *at == address);
+            let has_moved =
+                |address| listed.iter().flatten().any(|(advertised, _)| *advertised == address);
             if let Some(peer) =
-                peers.silent.iter().find(|it| !flags.has_tls() && !has_moved(it.address))
+                peers.silent.iter().find(|peer| !flags.has_tls() && !has_moved(peer.address))
             {
                 return Err(Unclear::Yet(format!(
                     "the Alertmanager on {} does not answer, and may be outside the overlay; repair or stop it",
@@ -169,8 +170,8 @@ impl Standing {
     /// Returns true if the member may be alone only for a moment: its cluster flaps, or the
     /// launcher is about to restart it.
     fn may_yet_join(&self) -> bool {
-        let expects_others = |it: Process| {
-            !it.flags().peers().is_empty() || it.launch_mode() == Some(LaunchMode::Alone)
+        let expects_others = |process: Process| {
+            !process.flags().peers().is_empty() || process.launch_mode() == Some(LaunchMode::Alone)
         };
         self.state == State::Alone && self.process.is_some_and(expects_others)
     }
@@ -192,8 +193,8 @@ impl Target<'_> {
                 (
                     (*name).to_owned(),
                     service.and_then(Service::alertmanager),
-                    service.is_some_and(|it| !it.has_exited()),
-                    service.is_some_and(|it| record::is_attached(it.name())),
+                    service.is_some_and(|service| !service.has_exited()),
+                    service.is_some_and(|service| record::is_attached(service.name())),
                 )
             }
             Self::Container(container) => {
@@ -204,9 +205,9 @@ impl Target<'_> {
                 let netns = Netns::Container(container.clone());
                 (
                     netns.to_string(),
-                    found.as_ref().and_then(|it| it.process),
-                    found.as_ref().is_some_and(|it| it.details.pid().is_some()),
-                    found.is_some_and(|it| it.is_prepared())
+                    found.as_ref().and_then(|found| found.process),
+                    found.as_ref().is_some_and(|found| found.details.pid().is_some()),
+                    found.is_some_and(|found| found.is_prepared())
                         || Netns::read_beside(&config.path, &config.docker_socket) == Some(netns),
                 )
             }
