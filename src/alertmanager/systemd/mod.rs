@@ -88,8 +88,8 @@ impl Service {
         }
 
         // An alias loads the same service.
-        all.sort_by(|one, other| one.name().cmp(other.name()));
-        all.dedup_by(|one, other| one.name() == other.name());
+        all.sort_by(|a, b| a.name().cmp(b.name()));
+        all.dedup_by(|a, b| a.name() == b.name());
         all
     }
 
@@ -117,7 +117,7 @@ impl Service {
     /// Returns true if the service starts a container, or has a root directory of its own.
     pub(crate) fn is_container(&self) -> bool {
         let program =
-            self.command().first().and_then(|it| it.rsplit('/').next()).unwrap_or_default();
+            self.command().first().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
         ["docker", "podman", "docker-compose"].contains(&program)
             || ["RootDirectory", "RootImage"].iter().any(|root| !self.get(root).is_empty())
     }
@@ -208,7 +208,7 @@ impl Service {
         let field = |name| {
             self.get("ExecStart")
                 .split(" ; ")
-                .find_map(|it| it.trim_start_matches("{ ").strip_prefix(name))
+                .find_map(|field| field.trim_start_matches("{ ").strip_prefix(name))
         };
         let arguments = field("argv[]=").unwrap_or_default().split(' ').skip(1);
         let mut words: Vec<_> = field("path=").into_iter().chain(arguments).collect();
@@ -217,7 +217,7 @@ impl Service {
             words.drain(..3);
         }
         if let ([program, "exec", ..], Some(end)) =
-            (&words[..], words.iter().position(|it| *it == "--"))
+            (&words[..], words.iter().position(|word| *word == "--"))
             && program.ends_with("hushwire")
         {
             words.drain(..=end);
@@ -243,13 +243,13 @@ impl Service {
             path.ends_with("/zz-hushwire.conf")
                 || ["/run/systemd/generator", "/run/hushwire", LAUNCH]
                     .iter()
-                    .any(|it| path.starts_with(it))
+                    .any(|prefix| path.starts_with(prefix))
         };
         units
             .chain(self.environment_files())
             .chain(scripts)
             .chain(included)
-            .filter(|it| !is_ours(it))
+            .filter(|path| !is_ours(path))
             .map(PathBuf::from)
             .collect()
     }
@@ -296,7 +296,9 @@ impl Service {
         let is_binary = |process: &Process| {
             self.binary().is_some_and(|path| path.rsplit('/').next() == Some(&process.name()))
         };
-        all.find(|it| it.is_alertmanager() || Some(*it) == main && is_binary(it))
+        all.find(|process| {
+            process.is_alertmanager() || Some(*process) == main && is_binary(process)
+        })
     }
 
     /// Returns the process that runs Alertmanager's binary, which may be a child of the launcher.

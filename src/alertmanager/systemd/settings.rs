@@ -25,7 +25,7 @@ impl Settings {
 
     /// Returns the values of a setting. An empty value resets the list.
     pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let assigned = self.0.iter().filter(|(other, _)| other == name);
+        let assigned = self.0.iter().filter(|(key, _)| key == name);
         let values: Vec<_> = assigned.map(|(_, value)| value.as_str()).collect();
         let reset = values.iter().rposition(|value| value.is_empty()).map_or(0, |last| last + 1);
         values.into_iter().skip(reset)
