@@ -117,7 +117,8 @@ impl Api {
 
     /// Returns the members of its cluster, including itself.
     pub(crate) fn members(&self) -> Alive {
-        let member = |it: &Member| Some((it.address.parse().ok()?, it.name.clone().into_bytes()));
+        let member =
+            |peer: &Member| Some((peer.address.parse().ok()?, peer.name.clone().into_bytes()));
         self.cluster.peers.iter().filter_map(member).collect()
     }
 

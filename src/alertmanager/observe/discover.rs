@@ -113,7 +113,7 @@ impl Process {
 
     /// Returns the process's children.
     pub(crate) fn children(self) -> impl Iterator<Item = Self> {
-        processes().filter(move |other| other.parent() == Some(self))
+        processes().filter(move |process| process.parent() == Some(self))
     }
 
     /// Returns the process's parent.
@@ -157,7 +157,9 @@ impl Process {
     pub(crate) fn duplicate(&self) -> io::Result<Command> {
         let mut command = Command::new(self.binary()?);
         let variables = self.words("environ");
-        command.env_clear().envs(variables.iter().filter_map(|it| it.to_str()?.split_once('=')));
+        command
+            .env_clear()
+            .envs(variables.iter().filter_map(|variable| variable.to_str()?.split_once('=')));
 
         let is_elsewhere =
             fs::read_link(self.path("ns/mnt"))? != fs::read_link("/proc/self/ns/mnt")?;
@@ -241,7 +243,7 @@ impl Process {
     /// Returns true if the process is known to be in another user namespace than the caller.
     pub(crate) fn is_in_other_userns(&self) -> bool {
         let own = fs::read_link("/proc/self/ns/user").ok();
-        fs::read_link(self.path("ns/user")).is_ok_and(|its| Some(its) != own)
+        fs::read_link(self.path("ns/user")).is_ok_and(|namespace| Some(namespace) != own)
     }
 
     /// Makes a path absolute, as the process would.
@@ -251,7 +253,7 @@ impl Process {
 
     /// Returns true if both processes are in the same network namespace.
     pub(crate) fn shares_netns(&self, other: Self) -> bool {
-        let [own, other] = [self, &other].map(|it| fs::read_link(it.path("ns/net")).ok());
+        let [own, other] = [self, &other].map(|process| fs::read_link(process.path("ns/net")).ok());
         own.is_some() && own == other
     }
 

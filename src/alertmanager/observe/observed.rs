@@ -41,7 +41,7 @@ impl Observed {
             let ip = listener.address.ip();
             // Check the owner of a wildcard listener, which may also be a proxy or Kafka.
             let is_wildcard =
-                ip.is_unspecified() && listener.process.is_none_or(|it| it.may_gossip());
+                ip.is_unspecified() && listener.process.is_none_or(|owner| owner.may_gossip());
             listener.is_tcp
                 && listener.address.port() == port
                 && (addresses.contains(&ip) || is_wildcard)
@@ -83,7 +83,7 @@ impl Observed {
             listener.is_tcp && is_its && Some(listener.address) != gossip
         };
 
-        let api = api::find(listeners.iter().filter(may_be_api).map(|it| it.address));
+        let api = api::find(listeners.iter().filter(may_be_api).map(|listener| listener.address));
         Self { listeners, process, flags, gossip, api }
     }
 
@@ -131,7 +131,7 @@ fn gossip_port(process: Process, listeners: &[Listener]) -> Option<SocketAddr> {
         own().any(|udp| !udp.is_tcp && udp.address == tcp.address)
             || flags.has_tls() && Some(tcp.address.port()) == flags.gossip_port()
     };
-    own().filter(|it| it.is_tcp).find(is_gossip).map(|it| it.address)
+    own().filter(|listener| listener.is_tcp).find(is_gossip).map(|listener| listener.address)
 }
 
 /// Returns the members outside the overlay, to which the others send plaintext unless `strict`

@@ -28,17 +28,17 @@ impl RunProcess {
     /// Returns the supervisor that uses a configuration file in this container, or on this host.
     pub(crate) fn find(config: &Path) -> Option<Self> {
         // The paths are compared too, because the file may be missing.
-        Self::all_here().find(|it| it.config() == config || it.uses(config))
+        Self::all_here().find(|run| run.config() == config || run.uses(config))
     }
 
     /// Returns the engine and the id of a container in which a supervisor uses this host's file.
     pub(crate) fn container_with(config: &Path) -> Option<(&'static str, String)> {
-        Self::all().filter(|it| it.uses(config)).find_map(|it| it.0.other_container())
+        Self::all().filter(|run| run.uses(config)).find_map(|run| run.0.other_container())
     }
 
     /// Returns the supervisors in this container, or on this host.
     pub(crate) fn all_here() -> impl Iterator<Item = Self> {
-        Self::all().filter(|it| it.0.is_in_this_namespace() && it.0.other_container().is_none())
+        Self::all().filter(|run| run.0.is_in_this_namespace() && run.0.other_container().is_none())
     }
 
     /// Returns the flags of the supervised Alertmanager that listens on this gossip address.
@@ -79,7 +79,7 @@ impl RunProcess {
     /// Returns the Alertmanager that the launcher has started, or its wrapper.
     pub(crate) fn member(self) -> Option<Process> {
         let mut children = self.0.children();
-        let child = children.find(|it| has_subcommand(*it, "exec") || it.may_gossip())?;
+        let child = children.find(|child| has_subcommand(*child, "exec") || child.may_gossip())?;
         // The launcher stays as the parent until the overlay is up.
         if has_subcommand(child, "exec") { child.children().next() } else { Some(child) }
     }
