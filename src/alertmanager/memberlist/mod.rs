@@ -111,7 +111,7 @@ pub(crate) fn fetch_states(
     visit: impl Fn(usize, Entry) + Sync,
 ) -> Vec<Result<Alive, Error>> {
     parallel::map(members.iter().enumerate(), |(index, &Member { address, .. })| {
-        fetch(address, label, timeout, &mut |it| visit(index, it)).map(|list| list.alive)
+        fetch(address, label, timeout, &mut |entry| visit(index, entry)).map(|list| list.alive)
     })
 }
 
