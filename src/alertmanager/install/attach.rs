@@ -124,10 +124,11 @@ pub(crate) fn has_begun(service: &Service) -> bool {
 pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
     let expected = mode.and_then(Mode::launch_mode);
     let is_in_effect = |process: Process| {
-        let listen = process.flags().listen_address().filter(|it| !it.ip().is_unspecified());
+        let listen =
+            process.flags().listen_address().filter(|address| !address.ip().is_unspecified());
         process.launch_mode() == expected
             && (expected != Some(LaunchMode::Overlay)
-                || listen.is_some_and(|it| !is_outdated(it, mode)))
+                || listen.is_some_and(|address| !is_outdated(address, mode)))
     };
 
     service.record_for(mode).is_ok_and(|text| text == record::read(service.name()))
@@ -242,7 +243,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
         Vec::from_iter(program.iter().chain(command.iter().skip(1)).map(|word| word.to_string()))
     };
     if words(&wrapped) != words(service) {
-        let [shown, generated] = [service, &wrapped].map(|it| it.command().join(" "));
+        let [shown, generated] = [service, &wrapped].map(|service| service.command().join(" "));
         return Err(io::Error::other(format!(
             "{name} runs\n    {shown}\nbut the generator has found another command in its files:\n    {generated}"
         )));
@@ -437,7 +438,7 @@ pub(crate) fn explain() -> Option<String> {
     if services.iter().any(Service::should_run) {
         services.retain(Service::should_run);
     } else if let Some((process, container)) =
-        here.iter().find_map(|it| Some((it, it.container()?)))
+        here.iter().find_map(|process| Some((process, process.container()?)))
     {
         // Alertmanager runs in a container, so give no advice about the inactive units. Starting
         // one would run a second Alertmanager.

@@ -70,11 +70,12 @@ impl PortHolder {
 ///
 /// This is for a caller that does not know which process is the member.
 pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16) -> bool {
-    let others: Vec<_> = possible_members().into_iter().filter(|it| *it != process).collect();
+    let others: Vec<_> =
+        possible_members().into_iter().filter(|member| *member != process).collect();
     if process.may_gossip() {
         // If the launcher runs another Alertmanager alone, that one is the member, and this process
         // has taken its port.
-        let is_alone = |other: &Process| other.launch_mode() == Some(LaunchMode::Alone);
+        let is_alone = |member: &Process| member.launch_mode() == Some(LaunchMode::Alone);
         return process.launch_mode().is_some() || !others.iter().any(is_alone);
     }
     if is_forwarder(process) {
@@ -83,8 +84,9 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
 
     // Without any Alertmanager, the member may be another program, such as Grafana. It must have
     // the port for both TCP and UDP.
-    let own = || listeners.iter().filter(|it| it.process == Some(process));
-    let has = |is_tcp| own().any(|it| it.address.port() == port && it.is_tcp == is_tcp);
+    let own = || listeners.iter().filter(|listener| listener.process == Some(process));
+    let has =
+        |is_tcp| own().any(|listener| listener.address.port() == port && listener.is_tcp == is_tcp);
     others.is_empty() && has(true) && has(false)
 }
 

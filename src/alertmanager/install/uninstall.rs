@@ -42,7 +42,7 @@ impl Plan {
 
         let obeying = services.iter().filter(|service| service.obeys_record());
         let covered: Vec<_> = obeying.filter_map(Service::process).collect();
-        for process in on_overlay(&addresses).filter(|it| !covered.contains(it)) {
+        for process in on_overlay(&addresses).filter(|process| !covered.contains(process)) {
             if launching_container(process).is_none() {
                 plan.obstacles.push(format!(
                     "process {} runs on the overlay: {}\nRestart it with {LISTEN}= instead, or with its former cluster.",
@@ -115,7 +115,9 @@ impl Plan {
                 .push(format!("{name} would open its gossip port.\nRun `hushwire detach {name}`."));
         } else if has_lost_flags && record::read(name).is_none() {
             self.services.push((service, Mode::ClosedByDefault));
-        } else if obeys && service.process().is_some_and(|it| is_on_overlay(&it, addresses)) {
+        } else if obeys
+            && service.process().is_some_and(|process| is_on_overlay(&process, addresses))
+        {
             // Alertmanager runs on the overlay, but the service's files do not show it. Either they
             // have changed since the start, or the flags come from a file that we do not scan.
             let is_explained = has_lost_flags || service.address_flag().is_some();
@@ -182,7 +184,7 @@ pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
 /// Returns the files with an extension. The directory is missing if hushwire was never set up.
 fn files_in(directory: &str, extension: &str) -> impl Iterator<Item = PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(move |path| path.extension().is_some_and(|it| it == extension))
+    paths.filter(move |path| path.extension().is_some_and(|found| found == extension))
 }
 
 fn on_overlay(addresses: &BTreeSet<IpAddr>) -> impl Iterator<Item = Process> {
@@ -227,7 +229,7 @@ fn requires_binary(line: &str) -> bool {
         ["alertmanager-flags", "check", "doctor", "install-launcher", "status", "wait"];
     let is_harmless = line.starts_with("Description")
         || line.starts_with("Exec")
-            && line.split_once('=').is_some_and(|(_, it)| ignores_failure(it))
+            && line.split_once('=').is_some_and(|(_, command)| ignores_failure(command))
         || line.contains("||");
 
     let words: Vec<_> = line.split_whitespace().collect();

@@ -76,7 +76,8 @@ impl Started {
             Err(_) => Alive::new(),
         };
 
-        let has = |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(at, _)| at == peer);
+        let has =
+            |alive: &Alive, peer: &SocketAddr| alive.iter().any(|(address, _)| address == peer);
         // Skip peers that are given by host name. The overlay's peers are always IP addresses.
         let all = flags.peers().into_iter().flat_map(|peer| peer.parse());
         let (joined, missing): (Vec<_>, Vec<_>) = all.partition(|peer| has(&listed, peer));
