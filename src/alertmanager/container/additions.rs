@@ -42,7 +42,7 @@ impl<'a> Additions<'a> {
         // If Alertmanager's flags cannot be read, assume the storage path of the official image.
         let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
         let inherited =
-            container.details.mount_of(&storage).filter(|it| is_inherited(container, it));
+            container.details.mount_of(&storage).filter(|mount| is_inherited(container, mount));
         // With `--rm`, an anonymous volume is deleted before the next container could mount it.
         let outlives_container = !container.details.host_config.auto_remove;
         let volume =
@@ -57,7 +57,8 @@ impl<'a> Additions<'a> {
     /// `old_port` is the gossip port, and is given if the member stops using its old transport. The
     /// instructions then say to stop publishing that port, and to delete the TLS flag.
     pub(crate) fn render(mut self, machine: &str, old_port: Option<u16>) -> String {
-        let drops_tls = old_port.is_some() && self.container.flags().is_some_and(|it| it.has_tls());
+        let drops_tls =
+            old_port.is_some() && self.container.flags().is_some_and(|flags| flags.has_tls());
         if drops_tls && let Some(command) = &mut self.command {
             remove_flag(command, TLS_CONFIG);
         }
@@ -162,8 +163,9 @@ impl<'a> Additions<'a> {
     /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the
     /// anonymous volume.
     fn volumes(&self, storage: &str) -> Vec<String> {
-        let directories = self.directories.iter().map(|it| format!("{it}:{it}:ro"));
-        let storage = self.volume.map(|it| format!("{storage}:{}", it.destination.display()));
+        let directories = self.directories.iter().map(|path| format!("{path}:{path}:ro"));
+        let storage =
+            self.volume.map(|volume| format!("{storage}:{}", volume.destination.display()));
         directories.chain(storage).collect()
     }
 }

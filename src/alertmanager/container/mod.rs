@@ -36,7 +36,8 @@ pub(crate) fn is_host() -> bool {
 
 /// Returns the containers of Alertmanager, including stopped ones.
 pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
-    let running: Vec<_> = discover::alertmanagers().filter_map(|it| it.container()).collect();
+    let running: Vec<_> =
+        discover::alertmanagers().filter_map(|process| process.container()).collect();
     let may_match = |listed: &Listed| {
         [&listed.image, &listed.command].iter().any(|text| text.contains("alertmanager"))
             || listed.command.contains("hushwire exec")
@@ -49,8 +50,8 @@ pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
 
 /// Returns a sentence that names those containers that run; `None` if none does.
 pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
-    let running = all.iter().filter(|it| it.details.state.running);
-    let mut names: Vec<_> = running.map(|it| it.details.name()).collect();
+    let running = all.iter().filter(|container| container.details.state.running);
+    let mut names: Vec<_> = running.map(|container| container.details.name()).collect();
     names.sort_unstable();
     match &names[..] {
         [] => None,
@@ -61,11 +62,13 @@ pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
 
 impl Inspected {
     pub(crate) fn new(details: Details) -> Self {
-        let is_inside = |it: &Process| it.container().is_some_and(|(_, id)| id == details.id);
+        let is_inside =
+            |process: &Process| process.container().is_some_and(|(_, id)| id == details.id);
         let inside = discover::processes().filter(Process::may_gossip).filter(is_inside);
         // Prefer the process that owns the gossip port. A script or `sudo` in front of Alertmanager
         // has the same flags, and is chosen only if Alertmanager has not started yet.
-        let process = inside.min_by_key(|it| (!owns_gossip_port(*it), !it.is_alertmanager()));
+        let process =
+            inside.min_by_key(|process| (!owns_gossip_port(*process), !process.is_alertmanager()));
         Self { details, process }
     }
 
@@ -87,14 +90,20 @@ impl Inspected {
     /// Returns true if the container's command includes the launcher, or the launcher has started
     /// its Alertmanager.
     pub(crate) fn has_launcher(&self) -> bool {
-        self.launcher().is_some() || self.process.is_some_and(|it| it.launch_mode().is_some())
+        self.launcher().is_some()
+            || self.process.is_some_and(|process| process.launch_mode().is_some())
     }
 
     /// Returns true if the container uses the launcher. While no Alertmanager runs, mounting the
     /// launcher is enough, because a start script may call it.
     pub(crate) fn is_prepared(&self) -> bool {
-        let is_mounted = self.details.on_host(Path::new(LAUNCHER)).is_some_and(|it| it.is_file())
-            && self.details.mounts.iter().any(|it| it.destination == Path::new(LAUNCHER_DIRECTORY));
+        let is_mounted =
+            self.details.on_host(Path::new(LAUNCHER)).is_some_and(|path| path.is_file())
+                && self
+                    .details
+                    .mounts
+                    .iter()
+                    .any(|mount| mount.destination == Path::new(LAUNCHER_DIRECTORY));
         self.has_launcher() || is_mounted && self.process.is_none()
     }
 
@@ -109,7 +118,8 @@ impl Inspected {
     pub(crate) fn launcher(&self) -> Option<(PathBuf, Vec<String>)> {
         let line = self.details.command().join(" ");
         let words: Vec<_> = line.split_whitespace().collect();
-        let at = words.windows(2).position(|it| it[0].ends_with("hushwire") && it[1] == "exec")?;
+        let at =
+            words.windows(2).position(|pair| pair[0].ends_with("hushwire") && pair[1] == "exec")?;
         let options = words[at + 2..].iter().take_while(|word| **word != "--");
         Some((words[at].into(), options.map(|word| (*word).to_owned()).collect()))
     }
@@ -164,7 +174,7 @@ impl Inspected {
     /// Returns the volume that holds a path, if the container's definition does not name it.
     pub(crate) fn anonymous_volume(&self, path: &Path) -> Option<&Mount> {
         let mount = self.details.mount_of(path).filter(|mount| mount.kind == "volume")?;
-        self.details.implicit_mounts().find(|it| it.destination == mount.destination)
+        self.details.implicit_mounts().find(|implicit| implicit.destination == mount.destination)
     }
 
     /// Returns true if the container mounts this directory of the host at the same path.
