@@ -26,7 +26,7 @@ impl AllowedIps {
         let prefix = prefix.trunc();
         let owners = self.owners.entry(Reverse(prefix.prefix_len())).or_default();
         if let Some(previous) = owners.insert(prefix, peer) {
-            self.by_peer.entry(previous).or_default().retain(|it| *it != prefix);
+            self.by_peer.entry(previous).or_default().retain(|owned| *owned != prefix);
         }
         self.by_peer.entry(peer).or_default().push(prefix);
     }
@@ -34,7 +34,7 @@ impl AllowedIps {
     /// Removes a prefix, if this peer owns it.
     pub(super) fn remove(&mut self, prefix: IpNet, peer: PeerId) {
         let Some(prefixes) = self.by_peer.get_mut(&peer) else { return };
-        if let Some(position) = prefixes.iter().position(|it| *it == prefix.trunc()) {
+        if let Some(position) = prefixes.iter().position(|owned| *owned == prefix.trunc()) {
             let prefix = prefixes.remove(position);
             self.unroute(&prefix);
         }

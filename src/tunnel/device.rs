@@ -427,7 +427,8 @@ impl Device {
             }
             return;
         }
-        let ours = message::sender_index(bytes).and_then(|it| self.peers.id_of_receiver(it).ok());
+        let ours =
+            message::sender_index(bytes).and_then(|index| self.peers.id_of_receiver(index).ok());
         let (peer, trouble) = match (reason, ours) {
             // One of our own initiations has come back.
             (DropReason::InvalidMac, Some(id)) => (self.peers.get_mut(id), Trouble::LeadsHere),
@@ -794,7 +795,9 @@ impl Device {
     /// Returns true if the peer is up, and its UDP datagrams arrive.
     pub(crate) fn is_up_by_udp(&self, now: Instant, key: &PublicKey) -> bool {
         let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
-        peer.is_some_and(|it| it.path().receives_udp(now) && it.health(now).down_since.is_none())
+        peer.is_some_and(|peer| {
+            peer.path().receives_udp(now) && peer.health(now).down_since.is_none()
+        })
     }
 
     /// Returns the transports that do not reach a peer; `None` if there is no such peer.
@@ -1046,8 +1049,8 @@ impl Device {
     /// Takes over gossip of a previous device, unless its peer is gone or no longer has the
     /// destination address.
     pub fn restore_gossip(&mut self, now: Instant, gossip: PendingGossip) {
-        let owner =
-            Headers::of(&gossip.packet).and_then(|it| self.allowed_ips.route(it.destination));
+        let owner = Headers::of(&gossip.packet)
+            .and_then(|headers| self.allowed_ips.route(headers.destination));
         let id = self.peers.id_of(&gossip.peer).filter(|id| owner == Some(*id));
         if let Some(peer) = id.and_then(|id| self.peers.get_mut(id))
             && let Some(created) = now.checked_sub(gossip.age)

@@ -189,7 +189,7 @@ impl LocalMember {
         packet: &'a [u8],
     ) -> Option<(&'a [u8], Instant)> {
         let segment = Segment::of(headers, packet)?;
-        let index = self.connections.iter().position(|(it, _)| *it == connection);
+        let index = self.connections.iter().position(|(tracked, _)| *tracked == connection);
         if segment.flags & SYN != 0 {
             self.last_active = Some(now);
             if index.is_none() {

@@ -168,8 +168,9 @@ impl PathSelector {
     /// other candidates.
     pub(super) fn rotation(&self) -> impl Iterator<Item = Endpoint> + '_ {
         let current = self.current.map(|endpoint| endpoint.address);
-        let others = self.candidates.iter().filter(move |it| Some(it.address) != current);
-        self.current.into_iter().chain(others.map(|it| it.address.into()))
+        let others =
+            self.candidates.iter().filter(move |candidate| Some(candidate.address) != current);
+        self.current.into_iter().chain(others.map(|candidate| candidate.address.into()))
     }
 
     /// Returns the number of attempts that cover every UDP endpoint; at least 1.
@@ -182,11 +183,11 @@ impl PathSelector {
     pub(super) fn begin_trial(&mut self, now: Instant) -> Option<Endpoint> {
         let current = self.current?.address;
         let is_lossy = self.loss >= LOSS_THRESHOLD;
-        let candidate = self.candidates.iter().find(|it| {
-            it.address != current
-                && it.origin != Origin::Learned
-                && (is_lossy || self.is_preferred(it.address, current))
-                && self.hold_downs.get(&it.address).is_none_or(|until| now >= *until)
+        let candidate = self.candidates.iter().find(|candidate| {
+            candidate.address != current
+                && candidate.origin != Origin::Learned
+                && (is_lossy || self.is_preferred(candidate.address, current))
+                && self.hold_downs.get(&candidate.address).is_none_or(|until| now >= *until)
         });
         let address = candidate?.address;
         if self.uses_tcp(now) {
@@ -207,7 +208,8 @@ impl PathSelector {
 
     /// Returns true if the configuration lists `address` in an earlier entry than `other`.
     fn is_preferred(&self, address: SocketAddr, other: SocketAddr) -> bool {
-        let position = |address| self.candidates.iter().position(|it| it.address == address);
+        let position =
+            |address| self.candidates.iter().position(|candidate| candidate.address == address);
         match (self.origin(address), self.origin(other)) {
             // A learned address has no rank, so there is no failback from it or to it.
             (Origin::Learned, _) | (_, Origin::Learned) => false,
@@ -231,21 +233,24 @@ impl PathSelector {
     /// have replaced it.
     pub(super) fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let (learned, listed): (Vec<_>, Vec<_>) =
-            candidates.into_iter().partition(|it| it.origin == Origin::Learned);
+            candidates.into_iter().partition(|candidate| candidate.origin == Origin::Learned);
         self.candidates.clear();
         for candidate in listed.iter().chain(&learned) {
             if self.candidate(candidate.address).is_none() {
                 self.candidates.push(*candidate);
             }
         }
-        let first =
-            learned.iter().find(|it| self.is_listed(it.address)).or(self.candidates.first());
+        let first = learned
+            .iter()
+            .find(|candidate| self.is_listed(candidate.address))
+            .or(self.candidates.first());
         if let Some(first) = first
-            && !self.current.is_some_and(|it| self.is_listed(it.address))
+            && !self.current.is_some_and(|current| self.is_listed(current.address))
         {
             (self.current, self.loss) = (Some(first.address.into()), 0);
         }
-        let is_candidate = |address: &_| self.candidates.iter().any(|it| it.address == *address);
+        let is_candidate =
+            |address: &_| self.candidates.iter().any(|candidate| candidate.address == *address);
         self.silent.retain(is_candidate);
         self.hold_downs.retain(|address, _| is_candidate(address));
     }

@@ -347,10 +347,11 @@ impl Peer {
     /// share the key.
     #[cold]
     fn detect_duplicate_key(&mut self, now: Instant, from: Endpoint) {
-        let Some(current) = self.path.udp_endpoint().filter(|it| it.address != from.address) else {
+        let Some(current) = self.path.udp_endpoint() else { return };
+        if current.address == from.address {
             return;
-        };
-        let suspect = match [from, current].map(|it| self.path.is_listed(it.address)) {
+        }
+        let suspect = match [from, current].map(|endpoint| self.path.is_listed(endpoint.address)) {
             // The peer uses several of its endpoints.
             [true, true] => return,
             [_, true] => from,
@@ -523,7 +524,7 @@ impl Peer {
                 self.evidence.note(cx.now, Trouble::PresharedKey);
             }
         })?;
-        self.timers.response_received(cx.now, round_trip.as_ref().map(|it| it.time));
+        self.timers.response_received(cx.now, round_trip.as_ref().map(|sample| sample.time));
         if let Some(RoundTrip { time, is_exact }) = round_trip {
             self.resets.set_round_trip(time);
             if is_exact {

@@ -128,7 +128,7 @@ impl Resets {
     /// Handles a segment to the gossip port. Anything but a SYN shows that its attempt is over.
     pub(super) fn segment_sent(&mut self, now: Instant, segment: Segment) {
         self.join_started.take_if(|started| now > *started + JOIN_TIMEOUT);
-        let previous = self.attempts.iter().position(|it| it.syn.from == segment.from);
+        let previous = self.attempts.iter().position(|attempt| attempt.syn.from == segment.from);
         let previous = previous.and_then(|index| self.attempts.remove(index));
         if segment.flags != SYN {
             return;
@@ -147,7 +147,8 @@ impl Resets {
     /// Handles the peer's response to a SYN. `response` is `None` for an ICMP error.
     pub(super) fn responded(&mut self, now: Instant, response: Option<Segment>) {
         (self.join_started, self.responded) = (None, Some(now));
-        self.attempts.retain(|attempt| response.is_some_and(|it| it.to != attempt.syn.from));
+        self.attempts
+            .retain(|attempt| response.is_some_and(|segment| segment.to != attempt.syn.from));
     }
 
     pub(super) fn set_round_trip(&mut self, time: Duration) {

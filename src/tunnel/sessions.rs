@@ -229,7 +229,7 @@ impl Sessions {
         retransmit: bool,
     ) -> Option<usize> {
         let mut waiting = self.initiations.iter_mut().flatten();
-        if let Some(sent) = waiting.find(|it| retransmit && now < it.at + REKEY_TIMEOUT) {
+        if let Some(sent) = waiting.find(|sent| retransmit && now < sent.at + REKEY_TIMEOUT) {
             sent.is_repeated = true;
             out.get_mut(..INITIATION_LEN)?.copy_from_slice(&sent.bytes);
             return Some(INITIATION_LEN);
@@ -295,12 +295,12 @@ impl Sessions {
         let session = Session::new(index, self.stamp, true);
         self.awaited.take_if(|awaited| *awaited == index);
         let mut initiations = self.initiations.iter_mut();
-        let answered = initiations.find_map(|it| it.take_if(|it| it.index == index));
+        let answered = initiations.find_map(|slot| slot.take_if(|sent| sent.index == index));
         self.add(session);
         self.switch_to(session);
-        let round_trip = answered.map(|it| RoundTrip {
-            time: now.saturating_duration_since(it.at),
-            is_exact: !it.is_repeated,
+        let round_trip = answered.map(|sent| RoundTrip {
+            time: now.saturating_duration_since(sent.at),
+            is_exact: !sent.is_repeated,
         });
         Ok((len, round_trip))
     }
@@ -449,7 +449,8 @@ impl Sessions {
     /// discard it.
     fn spare_current(&mut self) {
         let next = self.last_index.wrapping_add(1);
-        if self.current.is_some_and(|it| it.index as usize % SESSIONS == next as usize % SESSIONS) {
+        let next_slot = next as usize % SESSIONS;
+        if self.current.is_some_and(|session| session.index as usize % SESSIONS == next_slot) {
             self.tunn.format_handshake_initiation(&mut [0; INITIATION_LEN], true);
             self.last_index = next;
             self.displace(None);

@@ -48,7 +48,7 @@ impl Symptom {
 
     /// Returns the symptom that takes precedence in the table of causes.
     pub(super) fn foremost(observed: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        observed.into_iter().flatten().max_by_key(|it| it.cause.precedence())
+        observed.into_iter().flatten().max_by_key(|symptom| symptom.cause.precedence())
     }
 }
 

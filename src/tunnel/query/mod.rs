@@ -98,8 +98,9 @@ impl Queries {
     /// answered.
     pub(super) fn respond(&mut self, to: PeerId, number: u64, payload: &[u8]) -> Option<Outgoing> {
         let mut received = self.received.iter_mut();
-        let request =
-            received.find(|it| it.from == to && it.number == number && !it.is_answered)?;
+        let request = received.find(|request| {
+            request.from == to && request.number == number && !request.is_answered
+        })?;
         request.is_answered = true;
         request.response(payload)
     }
@@ -119,8 +120,8 @@ impl Queries {
 
     fn receive_request(&mut self, cx: &mut Context<'_>, packet: Incoming<'_>) -> Option<Outgoing> {
         let Incoming { from: id, headers, message } = packet;
-        self.received.retain(|it| cx.now < it.at + REQUEST_TTL);
-        if self.received.iter().filter(|it| it.from == id).count() >= MAX_REQUESTS {
+        self.received.retain(|request| cx.now < request.at + REQUEST_TTL);
+        if self.received.iter().filter(|request| request.from == id).count() >= MAX_REQUESTS {
             return None;
         }
         let is_forwarded = message.about != 0;
@@ -152,12 +153,12 @@ impl Queries {
 
     fn receive_response(&mut self, cx: &mut Context<'_>, packet: Incoming<'_>) -> Option<Outgoing> {
         let Incoming { from: id, headers, message } = packet;
-        let request = self.sent.iter_mut().find(|it| {
-            it.to == id
-                && it.number == message.number
-                && !it.is_answered
-                && cx.now < it.at + REQUEST_TTL
-                && headers.length <= it.length
+        let request = self.sent.iter_mut().find(|request| {
+            request.to == id
+                && request.number == message.number
+                && !request.is_answered
+                && cx.now < request.at + REQUEST_TTL
+                && headers.length <= request.length
         })?;
         request.is_answered = true;
         if let Some(original) = request.original {
@@ -177,14 +178,16 @@ impl Queries {
         max_len: usize,
         original: Option<ReceivedRequest>,
     ) -> Option<Outgoing> {
-        self.sent.retain(|it| cx.now < it.at + REQUEST_TTL);
+        self.sent.retain(|request| cx.now < request.at + REQUEST_TTL);
         let (source, destination) = overlay_addresses(cx, to)?;
-        let requester = original.map(|it| it.from);
-        let is_same = |it: &SentRequest| it.to == to && it.original.map(|it| it.from) == requester;
+        let requester = original.map(|request| request.from);
+        let is_same = |sent: &SentRequest| {
+            sent.to == to && sent.original.map(|request| request.from) == requester
+        };
         if requester.is_some() && self.sent.iter().any(is_same) {
             return None;
         }
-        let limit = original.map_or(cx.mtu, |it| it.length);
+        let limit = original.map_or(cx.mtu, |request| request.length);
         let length = message::packet_len(destination, max_len).min(limit);
         let (at, number) = (cx.now, cx.rng.u64(..));
         let prefix = about.as_ref().map_or(0, message::key_prefix);
