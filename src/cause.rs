@@ -704,9 +704,9 @@ impl Observation {
     /// Parses the stored reason of an outage: a trouble label, or the label of a cause on the
     /// observer's side.
     pub(crate) fn from_label(label: &str) -> Option<Self> {
-        let own = Cause::ALL.iter().map(|it| (*it, Side::Observer, it.label()));
+        let own = Cause::ALL.iter().map(|cause| (*cause, Side::Observer, cause.label()));
         let (cause, side, _) =
-            Cause::TROUBLES.iter().copied().chain(own).find(|it| it.2 == label)?;
+            Cause::TROUBLES.iter().copied().chain(own).find(|(.., known)| *known == label)?;
         Some(Self { cause, side, detail: None })
     }
 

@@ -31,7 +31,7 @@ impl Platform {
         let manager = fs::read_to_string("/run/systemd/container").ok().or_else(|| {
             let environment = fs::read("/proc/1/environ").ok()?;
             let mut variables = environment.split(|byte| *byte == 0);
-            let value = variables.find_map(|it| it.strip_prefix(b"container="))?;
+            let value = variables.find_map(|variable| variable.strip_prefix(b"container="))?;
             String::from_utf8(value.to_vec()).ok()
         });
         match manager.as_deref().map(str::trim) {
