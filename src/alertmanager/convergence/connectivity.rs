@@ -23,9 +23,9 @@ pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
 
     let mut differences = Vec::new();
     for (Member { name, address }, alive) in lists {
-        let others = all.iter().filter(|(other, _)| other != address);
-        let unlisted = others.filter(|other| !alive.contains(other));
-        let unlisted: BTreeSet<_> = unlisted.map(|(other, _)| label(*other)).collect();
+        let others = all.iter().filter(|(advertised, _)| advertised != address);
+        let unlisted = others.filter(|identity| !alive.contains(identity));
+        let unlisted: BTreeSet<_> = unlisted.map(|(advertised, _)| label(*advertised)).collect();
         if !unlisted.is_empty() {
             let names = Vec::from_iter(unlisted).join(" and ");
             differences.push(format!("{name}'s Alertmanager does not list {names}"));

@@ -207,8 +207,9 @@ impl Convergence {
         let mut missing = Vec::new();
         for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
             let name = peer.label();
-            let is_same =
-                |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
+            let is_same = |running: &&PeerStatus| {
+                running.public_key.parse().is_ok_and(|key| peer.has_key(&key))
+            };
             match (status.peers.iter().find(is_same), config.address_of(peer)) {
                 (None, _) => missing.push(not_loaded(&name)),
                 (Some(peer), _) if !peer.up => {
@@ -231,7 +232,7 @@ impl Convergence {
         observed: Option<&Observed>,
         interface: &str,
     ) -> Result<Option<String>, String> {
-        if observed.and_then(|it| it.flags.as_ref()).is_some_and(Flags::has_tls) {
+        if observed.and_then(|observed| observed.flags.as_ref()).is_some_and(Flags::has_tls) {
             return Err(TLS_REFUSAL.to_owned());
         }
         Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
@@ -240,7 +241,7 @@ impl Convergence {
     /// Names the members outside the overlay, unless the local Alertmanager listens on all
     /// addresses, as in a migration.
     fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
-        let gossip = observed.and_then(|it| it.gossip);
+        let gossip = observed.and_then(|observed| observed.gossip);
         if !self.config.is_strict() && gossip.is_some_and(|address| address.ip().is_unspecified()) {
             return Vec::new();
         }
@@ -331,7 +332,8 @@ fn local(address: SocketAddr, observed: &Observed) -> Local {
 
 /// Returns the timers of the local Alertmanager, which the others are assumed to share.
 fn timers(observed: Option<&Observed>) -> Timers {
-    let flag = |name, default| observed.and_then(|it| it.duration(name)).unwrap_or(default);
+    let flag =
+        |name, default| observed.and_then(|observed| observed.duration(name)).unwrap_or(default);
     let interval = flag("--cluster.gossip-interval", GOSSIP_INTERVAL);
     let timeout = flag("--cluster.settle-timeout", SETTLE_TIMEOUT);
     Timers {

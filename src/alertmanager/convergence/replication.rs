@@ -131,7 +131,7 @@ impl Baseline {
         horizon: i64,
         pass: &mut impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
-        let is_due = |it: &&Newest| i64::from(it.expires) > horizon;
+        let is_due = |newest: &&Newest| i64::from(newest.expires) > horizon;
         let mut all = Counts::new();
         for newest in self.entries.values().filter(is_due) {
             *all.entry((newest.kind, newest.holder)).or_default() += 1;

@@ -80,7 +80,7 @@ impl TunnelCheck {
 
         // In a cluster of containers, a peer gets its interface only when its container starts.
         let (absent, targets): (Vec<_>, Vec<_>) = targets(config, &cluster)
-            .partition(|it| status.interface.netns.is_some() && is_detached(it.machine));
+            .partition(|target| status.interface.netns.is_some() && is_detached(target.machine));
         for Target { member: Member { name, .. }, .. } in absent {
             progress.unchecked.push(format!(
                 "the firewall of {name}, which has no overlay interface yet; run this there once \
@@ -199,7 +199,7 @@ fn unusable_tunnels(config: &Config, status: &DaemonState) -> Vec<String> {
 
 fn targets<'a>(config: &Config, cluster: &'a Cluster) -> impl Iterator<Item = Target<'a>> {
     config.peers.iter().filter(|peer| peer.has_alertmanager).filter_map(|peer| {
-        let machine = cluster.machines.iter().find(|it| has_key(peer, &it.public_key))?;
+        let machine = cluster.machines.iter().find(|machine| has_key(peer, &machine.public_key))?;
         let address = (config.address_of(peer)?, config.gossip_port()).into();
         Some(Target { member: Member { name: peer.label(), address }, machine })
     })
@@ -208,7 +208,8 @@ fn targets<'a>(config: &Config, cluster: &'a Cluster) -> impl Iterator<Item = Ta
 /// Returns the faults that the machines report. If a machine reports its own firewall, only
 /// firewalls are returned, because the other faults are likely their symptoms.
 fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -> Vec<String> {
-    let is_own = |it: &&Machine| it.public_key.parse().ok() == config.interface.public_key;
+    let is_own =
+        |machine: &&Machine| machine.public_key.parse().ok() == config.interface.public_key;
     let own = cluster.machines.iter().filter(is_own);
     let machines: Vec<_> = own.chain(targets.iter().map(|target| target.machine)).collect();
 

@@ -170,11 +170,13 @@ impl Warmup {
     fn age(&mut self, now: f64, member: &Member, alive: &Alive, local: Option<&Local>) -> Age {
         // After a restart, the list may have the old name too. Take the last name, because
         // generated names sort by time.
-        let name = alive.iter().rfind(|(at, _)| *at == member.address).map(|(_, name)| name);
+        let name =
+            alive.iter().rfind(|(address, _)| *address == member.address).map(|(_, name)| name);
         let instance = Instance { address: member.address, name: name.cloned() };
         let first_seen = *self.first_seen.entry(instance).or_insert(now);
 
-        let by_name = name.and_then(|name| ulid_time(name)).filter(|at| *at < now + MAX_CLOCK_SKEW);
+        let by_name =
+            name.and_then(|name| ulid_time(name)).filter(|start| *start < now + MAX_CLOCK_SKEW);
         let by_process = local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
         let known = by_name.or(by_process);
         let mut start = known.map_or(first_seen, |start| start.min(first_seen));
@@ -192,7 +194,7 @@ impl Warmup {
 /// `--cluster.peer-name`.
 fn ulid_time(name: &[u8]) -> Option<f64> {
     const DIGITS: &[u8] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
-    let digits = name.iter().map(|digit| DIGITS.iter().position(|it| it == digit));
+    let digits = name.iter().map(|digit| DIGITS.iter().position(|symbol| symbol == digit));
     let digits: Vec<_> = digits.collect::<Option<_>>().filter(|_| name.len() == 26)?;
     Some(digits[..10].iter().fold(0.0, |millis, digit| millis * 32.0 + *digit as f64) / 1000.0)
 }

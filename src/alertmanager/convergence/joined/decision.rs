@@ -129,13 +129,15 @@ impl Judge {
         let MemberFacts { responders, closed, unusable, live_elsewhere } = members;
 
         // The local member must answer. Any other must answer too, or refuse the connection.
-        let own_closed = closed.iter().find(|it| *it == machines.own()).cloned();
+        let own_closed = closed.iter().find(|member| *member == machines.own()).cloned();
         if own_closed.is_some() || !unusable.is_empty() {
             return Err(Obstacle::NoAnswer { own_closed, unusable });
         }
         let mut absent = machines.absent.clone();
         absent.extend(
-            closed.iter().map(|it| format!("on {}, nothing listens on {}", it.name, it.address)),
+            closed
+                .iter()
+                .map(|member| format!("on {}, nothing listens on {}", member.name, member.address)),
         );
 
         // A move would leave a live member behind, or the cluster is split already.
@@ -157,7 +159,7 @@ impl Judge {
 
         // Wait for a member's previous instance to be dropped only if that member is on the
         // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
-        let has_moved = |it: &Responder| config.is_in_overlay(it.identity.0.ip());
+        let has_moved = |responder: &Responder| config.is_in_overlay(responder.identity.0.ip());
         if self.purpose != Purpose::BeforeRollback
             && let Some(cause) = shared_turn(&responders, has_moved)
         {
@@ -171,10 +173,10 @@ impl Judge {
             return Err(Obstacle::PortNotProbed { interface: status.interface.name.clone() });
         }
 
-        let outside = responders.iter().filter(|it| !has_moved(it));
+        let outside = responders.iter().filter(|responder| !has_moved(responder));
         Ok(Joined {
-            others: responders.iter().skip(1).map(|it| it.machine.clone()).collect(),
-            outside: outside.map(|it| it.machine.clone()).collect(),
+            others: responders.iter().skip(1).map(|responder| responder.machine.clone()).collect(),
+            outside: outside.map(|responder| responder.machine.clone()).collect(),
             absent,
         })
     }
@@ -195,12 +197,14 @@ impl Judge {
         config: &Config,
         status: &DaemonState,
     ) -> Option<String> {
-        let is_other = |it: &&Machine| it.public_key != status.interface.public_key;
+        let is_other = |machine: &&Machine| machine.public_key != status.interface.public_key;
         let witnesses = Vec::from_iter(machines.reports.machines.iter().filter(is_other));
 
         let earlier = self.last_cut.take().filter(|_| !machines.unheard.is_empty());
-        self.last_cut =
-            machines.unheard.iter().find_map(|it| it.describe_cut(&witnesses, responders, config));
+        self.last_cut = machines
+            .unheard
+            .iter()
+            .find_map(|peer| peer.describe_cut(&witnesses, responders, config));
         self.last_cut.clone().or(earlier)
     }
 }
@@ -217,18 +221,22 @@ impl Unheard {
         // Keep the listed members that may run on this machine. That includes all addresses outside
         // the overlay, because we cannot map those to a machine.
         let mut candidates = unanswered(responders);
-        candidates.retain(|(at, _)| *at == self.member.address || !config.is_in_overlay(at.ip()));
+        candidates.retain(|(address, _)| {
+            *address == self.member.address || !config.is_in_overlay(address.ip())
+        });
         let listers = responders
             .iter()
             .skip(1)
-            .filter(|it| candidates.iter().any(|one| it.listed.contains(one)));
-        let listers = Vec::from_iter(listers.map(|it| it.machine.as_str()));
+            .filter(|responder| candidates.iter().any(|member| responder.listed.contains(member)));
+        let listers = Vec::from_iter(listers.map(|responder| responder.machine.as_str()));
 
         let view_of = |name: &str| {
-            let report = witnesses.iter().find(|it| it.label() == name)?.report.as_ref()?;
+            let report =
+                witnesses.iter().find(|witness| witness.label() == name)?.report.as_ref()?;
             report.peers.iter().find(|peer| peer.public_key == self.public_key)
         };
-        let mut names = witnesses.iter().map(|it| it.label()).chain(listers.iter().copied());
+        let mut names =
+            witnesses.iter().map(|witness| witness.label()).chain(listers.iter().copied());
         names.find_map(|name| {
             let sign = sign_of_life(view_of(name), listers.contains(&name))?;
             Some(format!("{}, but {name} {sign}", self.state))
@@ -247,7 +255,7 @@ fn sort_machines(
     reports: Cluster,
     reporters: &mut Reporters,
 ) -> Result<Machines, Obstacle> {
-    let report_of = |key: &str| reports.machines.iter().find(|it| it.public_key == key);
+    let report_of = |key: &str| reports.machines.iter().find(|machine| machine.public_key == key);
     let mut machines = Machines { reachable: vec![own], ..Machines::default() };
     let mut running: Vec<&Machine> = Vec::from_iter(report_of(&status.interface.public_key));
     let (mut missing, mut awaited) = (Vec::new(), Vec::new());
@@ -255,7 +263,8 @@ fn sort_machines(
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
         let Some(ip) = config.address_of(peer) else { continue };
         let (name, address) = (peer.label(), (ip, config.gossip_port()).into());
-        let is_same = |it: &&PeerStatus| it.public_key.parse().is_ok_and(|key| peer.has_key(&key));
+        let is_same =
+            |tunnel: &&PeerStatus| tunnel.public_key.parse().is_ok_and(|key| peer.has_key(&key));
         let Some(tunnel) = status.peers.iter().find(is_same) else {
             missing.push(not_loaded(&name));
             continue;
@@ -287,7 +296,7 @@ fn sort_machines(
     missing.extend(pairs.broken);
     let needs_reports = !pairs.unknown.is_empty() || !machines.unheard.is_empty();
     if needs_reports && !awaited.is_empty() {
-        missing.extend(machines.unheard.iter().map(|it| it.state.clone()).chain(awaited));
+        missing.extend(machines.unheard.iter().map(|peer| peer.state.clone()).chain(awaited));
     }
     match missing.is_empty() {
         true => Ok(Machines { reports, ..machines }),

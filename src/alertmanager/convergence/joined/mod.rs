@@ -107,7 +107,8 @@ impl JoinCheck {
         status: &DaemonState,
         left: Duration,
     ) -> Result<Joined, NotJoined> {
-        self.check(config, status, left).map_err(|it| it.describe(config, &self.deployment))
+        self.check(config, status, left)
+            .map_err(|obstacle| obstacle.describe(config, &self.deployment))
     }
 
     /// Takes two rounds, because only the first decision says which members can be queried.
@@ -192,12 +193,12 @@ fn is_refusal(error: &Error) -> bool {
 
 /// Returns true if the local member listens outside the overlay, where `strict` blocks it.
 fn is_blocked(observed: &Observed, config: &Config, status: &DaemonState) -> bool {
-    let Some(gossip) = observed.gossip.filter(|it| !config.is_in_overlay(it.ip())) else {
+    let Some(gossip) = observed.gossip.filter(|address| !config.is_in_overlay(address.ip())) else {
         return false;
     };
     // A member that listens on all addresses is not blocked if it advertises its overlay address.
     let advertised = observed.api.as_ref().ok().and_then(Api::advertised);
-    if advertised.is_some_and(|it| config.is_in_overlay(it.ip())) {
+    if advertised.is_some_and(|address| config.is_in_overlay(address.ip())) {
         return false;
     }
     // Consult both sources: the daemon's warning can be a moment late, and reading the firewall

@@ -42,7 +42,7 @@ impl Responder {
 pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let timeout = EXCHANGE_TIMEOUT;
     let answers = census::take(members, label, timeout);
-    let running = answers.iter().filter(|it| !matches!(it, Err(Error::Connect(_)))).count();
+    let running = answers.iter().filter(|answer| !matches!(answer, Err(Error::Connect(_)))).count();
     let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
     let (mut responders, mut found, mut own_problem) = (Vec::new(), Vec::new(), None);
 
@@ -87,7 +87,9 @@ pub(super) fn describe_unacknowledged(Member { name, address }: &Member) -> Stri
 /// Returns the listed members that have not answered on the overlay.
 pub(super) fn unanswered(responders: &[Responder]) -> BTreeSet<&Identity> {
     let listed = responders.iter().flat_map(|responder| &responder.listed);
-    listed.filter(|member| responders.iter().all(|it| it.identity != **member)).collect()
+    listed
+        .filter(|member| responders.iter().all(|responder| responder.identity != **member))
+        .collect()
 }
 
 /// Returns why the responders are not one cluster of several members. The first one is the local
@@ -122,11 +124,14 @@ pub(super) fn shared_turn(
     has_moved: impl Fn(&Responder) -> bool,
 ) -> Option<String> {
     let successor = |of: &Identity| {
-        members.iter().find(|it| has_moved(it) && it.identity.0 == of.0 && it.identity != *of)
+        members
+            .iter()
+            .find(|member| has_moved(member) && member.identity.0 == of.0 && member.identity != *of)
     };
     for one in members {
-        for other in members.iter().filter(|it| it.ahead().count() == one.ahead().count()) {
-            let mut extra = one.ahead().filter(|member| other.ahead().all(|it| it != *member));
+        for other in members.iter().filter(|member| member.ahead().count() == one.ahead().count()) {
+            let mut extra =
+                one.ahead().filter(|member| other.ahead().all(|entry| entry != *member));
             if let Some(restarted) = extra.find_map(successor) {
                 return Some(format!(
                     "{} still lists the previous instance of {}, and notifies together with {} until that is dropped",
