@@ -79,7 +79,7 @@ pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
 pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Option<Identity> {
     // Try the entries with this address first. A member that has moved to the overlay advertises
     // it, so one ping is enough.
-    let mut candidates = Vec::from_iter(listed);
+    let mut candidates: Vec<_> = listed.iter().collect();
     candidates.sort_by_key(|(advertised, _)| *advertised != address);
 
     let is_receiver = |(_, name): &&Identity| memberlist::ping(address, label, name, PING_TIMEOUT);

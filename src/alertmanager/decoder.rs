@@ -184,7 +184,8 @@ fn receive<T: DeserializeOwned>(
     mut output: impl Read,
     visit: Visit<'_>,
 ) -> io::Result<Result<T, Rejection>> {
-    let (mut tag, mut record) = ([0], [[0; 8]; 4]);
+    let mut tag = [0];
+    let mut record = [[0; 8]; 4];
     loop {
         output.read_exact(&mut tag)?;
         match tag {

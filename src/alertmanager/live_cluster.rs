@@ -240,7 +240,8 @@ impl PendingWarning {
     pub(crate) fn start(config: &Config, deployment: &Deployment) -> Self {
         let (sender, receiver) = mpsc::channel();
         if config.is_strict() {
-            let (config, deployment) = (config.clone(), deployment.clone());
+            let config = config.clone();
+            let deployment = deployment.clone();
             // If the thread cannot be started, the reload goes on without the warning.
             let _ = thread::Builder::new().spawn(move || {
                 let mut candidates = candidates(&config);
