@@ -4,6 +4,7 @@
 //! alerts. So [`crate::alertmanager::decoder`] parses them in a sandbox.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::{self, BufRead, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -150,7 +151,8 @@ impl Api {
     pub(crate) fn flags(&self) -> Option<Flags> {
         let line = self.list("/debug/pprof/cmdline", &COMMAND_LINE).ok()?;
         let (_, arguments) = line.split_once('\0').filter(|_| !line.contains("\0@"))?;
-        Some(Flags::parse(&Vec::from_iter(arguments.split('\0').map(Into::into))))
+        let arguments: Vec<_> = arguments.split('\0').map(OsString::from).collect();
+        Some(Flags::parse(&arguments))
     }
 
     fn list<T: Serialize + DeserializeOwned>(

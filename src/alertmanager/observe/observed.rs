@@ -148,5 +148,8 @@ pub(crate) fn strays<'a>(
 /// with a new name.
 pub(crate) fn stale(alive: &Alive) -> BTreeSet<SocketAddr> {
     let neighbours = alive.iter().zip(alive.iter().skip(1));
-    neighbours.filter(|(a, b)| a.0 == b.0).map(|((address, _), _)| *address).collect()
+    neighbours
+        .filter(|((address, _), (next, _))| address == next)
+        .map(|((address, _), _)| *address)
+        .collect()
 }

@@ -64,7 +64,7 @@ impl RunProcess {
         let mut words = command.into_iter().skip_while(|word| word != "--");
         // Skip `--` and Alertmanager's binary.
         words.nth(1);
-        Flags::parse(&Vec::from_iter(words))
+        Flags::parse(&words.collect::<Vec<_>>())
     }
 
     pub(crate) fn is_root(self) -> bool {

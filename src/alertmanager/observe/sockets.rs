@@ -148,7 +148,8 @@ fn proc_table(protocol: &Protocol) -> String {
 fn parse_line(line: &str, state: u32) -> Option<Socket> {
     let fields: Vec<_> = line.split_whitespace().collect();
     let address = parse_address(fields.get(1)?)?;
-    let (uid, inode) = (fields.get(7)?.parse().ok()?, fields.get(9)?.parse().ok()?);
+    let uid = fields.get(7)?.parse().ok()?;
+    let inode = fields.get(9)?.parse().ok()?;
     let socket = Socket { address, uid, cookie: u64::from(inode), inode };
     (u32::from_str_radix(fields.get(3)?, 16) == Ok(state)).then_some(socket)
 }
