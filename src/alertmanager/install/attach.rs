@@ -153,9 +153,11 @@ fn record_of_running_flags(
     service: &Service,
     wanted: Option<Mode<'_>>,
 ) -> io::Result<Option<String>> {
-    let (present, recorded) = (record::read(service.name()), record::launch_mode(service.name()));
+    let present = record::read(service.name());
+    let recorded = record::launch_mode(service.name());
     let Some(process) = service.alertmanager() else { return Ok(present) };
-    let (running, is_automatic) = (process.launch_mode(), debian::is_automatic(service));
+    let running = process.launch_mode();
+    let is_automatic = debian::is_automatic(service);
     if running.is_some() && running == recorded {
         return Ok(present);
     }
@@ -240,7 +242,8 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     let words = |service: &Service| {
         let command = service.command();
         let program = command.first().and_then(|path| path.rsplit('/').next());
-        Vec::from_iter(program.iter().chain(command.iter().skip(1)).map(|word| word.to_string()))
+        let words = program.iter().chain(command.iter().skip(1));
+        words.map(|word| word.to_string()).collect::<Vec<_>>()
     };
     if words(&wrapped) != words(service) {
         let [shown, generated] = [service, &wrapped].map(|service| service.command().join(" "));

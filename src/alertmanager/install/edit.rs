@@ -12,8 +12,13 @@ use crate::alertmanager::flags::{address_flag, is_listen_flag, mentions_address_
 use crate::alertmanager::words::{self, Unclosed, Word};
 use crate::sys::file;
 
-/// A position in the text, and why it cannot be parsed there.
-type Refusal = (usize, &'static str);
+/// Why the text cannot be parsed.
+#[derive(Debug)]
+struct ParseError {
+    /// The byte offset in the text.
+    at: usize,
+    problem: &'static str,
+}
 
 /// Removes the address flags from a file if its listen address is empty, or has the same host as
 /// the listen flag `own`. Returns the removed flags and the path of the backup, or `None` if
@@ -28,7 +33,7 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
     }
     let text = str::from_utf8(&bytes).map_err(|_| io::Error::other("it is not UTF-8"))?;
 
-    let (rest, removed) = without_flags(text, own).map_err(|(at, problem)| {
+    let (rest, removed) = without_flags(text, own).map_err(|ParseError { at, problem }| {
         io::Error::other(format!("line {}: {problem}", text[..at].matches('\n').count() + 1))
     })?;
     if removed.is_empty() {
@@ -59,7 +64,7 @@ pub(crate) fn backup_path(path: &Path) -> PathBuf {
 }
 
 /// Returns the text without the overlay's flags, and those flags.
-fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal> {
+fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), ParseError> {
     let (flags, spans) = find_flags(text)?;
     let is_ours = |flag: &String| is_listen_flag(flag) && ["", host(own)].contains(&host(flag));
     // An Alertmanager that listens elsewhere has a cluster of its own.
@@ -92,14 +97,15 @@ fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), Refusal
 }
 
 /// Returns the address flags, and the spans of their words.
-fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
+fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), ParseError> {
     let mut all = Vec::new();
     if mentions_address_flag(text) {
         let split = words::split(text).and_then(|words| flatten(words, &mut all));
-        split.map_err(|Unclosed(at)| (at, "a quote is not closed"))?;
+        split.map_err(|Unclosed(at)| ParseError { at, problem: "a quote is not closed" })?;
     }
 
-    let (mut flags, mut spans) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut spans = Vec::new();
     for (index, word) in all.iter().enumerate() {
         if !mentions_address_flag(&word.text()) {
             continue;
@@ -111,7 +117,8 @@ fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
 
         let is_yaml_item = all[..index].last().is_some_and(|previous| previous.text() == "-");
         if address_flag(name).is_none() || is_yaml_item {
-            return Err((word.span.start, "a cluster flag is not a plain argument with a value"));
+            let problem = "a cluster flag is not a plain argument with a value";
+            return Err(ParseError { at: word.span.start, problem });
         }
 
         let is_address = |c: char| c.is_ascii_alphanumeric() || ".:[]_-%${}".contains(c);
@@ -120,7 +127,8 @@ fn find_flags(text: &str) -> Result<(Vec<String>, Vec<Range<usize>>), Refusal> {
             || !value.chars().all(is_address)
             || !words.iter().all(has_own_quotes)
         {
-            return Err((word.span.start, "the value of a cluster flag is not a plain address"));
+            let problem = "the value of a cluster flag is not a plain address";
+            return Err(ParseError { at: word.span.start, problem });
         }
 
         spans.extend(words.iter().map(|word| word.span.clone()));
