@@ -30,12 +30,14 @@ pub(super) struct CopyDetector {
 impl CopyDetector {
     /// Records a completed handshake.
     pub(super) fn session_established(&mut self) {
-        (self.has_used_newest, self.went_back) = (false, None);
+        self.has_used_newest = false;
+        self.went_back = None;
     }
 
     /// Records transport data in the newest session.
     pub(super) fn newest_session_used(&mut self) {
-        (self.has_used_any, self.has_used_newest) = (true, true);
+        self.has_used_any = true;
+        self.has_used_newest = true;
     }
 
     /// Records transport data in an older session, from another address than the last datagram.

@@ -38,7 +38,8 @@ impl Exchanges {
         if self.end.is_some_and(|end| dialed <= end + MAX_PAUSE) {
             self.last_short_pause = Some(now);
         }
-        (self.open, self.end) = (Some((connection, now)), None);
+        self.open = Some((connection, now));
+        self.end = None;
     }
 
     /// Handles a local FIN or RST on any connection.

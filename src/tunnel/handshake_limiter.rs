@@ -46,6 +46,15 @@ impl TokenBucket {
     }
 }
 
+/// The limits of the sources in one hash slot.
+#[derive(Clone, Copy, Default)]
+struct SourceBuckets {
+    /// For messages whose source address may be spoofed.
+    unproven: TokenBucket,
+    /// For messages whose source address a cookie or a TCP connection has proven.
+    proven: TokenBucket,
+}
+
 /// How to treat a handshake message with a valid mac1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -59,7 +68,7 @@ pub(super) enum Verdict {
 /// The rates of handshake messages.
 pub(super) struct HandshakeLimiter {
     all: TokenBucket,
-    sources: Box<[(TokenBucket, TokenBucket)]>,
+    sources: Box<[SourceBuckets]>,
     hash: RandomState,
 }
 
@@ -67,15 +76,15 @@ impl HandshakeLimiter {
     pub(super) fn new() -> Self {
         Self {
             all: TokenBucket::default(),
-            sources: vec![(TokenBucket::default(), TokenBucket::default()); SLOTS].into(),
+            sources: vec![SourceBuckets::default(); SLOTS].into(),
             hash: RandomState::new(),
         }
     }
 
     /// Counts a handshake message with a valid mac1.
     pub(super) fn check(&mut self, now: Instant, source: IpAddr) -> Verdict {
-        let Some((unproven, _)) = self.slot(source) else { return Verdict::AskForCookie };
-        if unproven.take_token(now, &PER_SOURCE) && self.all.take_token(now, &ALL_SOURCES) {
+        let Some(buckets) = self.slot(source) else { return Verdict::AskForCookie };
+        if buckets.unproven.take_token(now, &PER_SOURCE) && self.all.take_token(now, &ALL_SOURCES) {
             Verdict::Pass
         } else {
             Verdict::AskForCookie
@@ -87,11 +96,11 @@ impl HandshakeLimiter {
     /// # Errors
     /// [`DropReason::UnderLoad`] if the source has sent too many of these as well.
     pub(super) fn check_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
-        let (_, proven) = self.slot(source).ok_or(DropReason::UnderLoad)?;
+        let proven = &mut self.slot(source).ok_or(DropReason::UnderLoad)?.proven;
         if proven.take_token(now, &PER_PROVEN_SOURCE) { Ok(()) } else { Err(DropReason::UnderLoad) }
     }
 
-    fn slot(&mut self, source: IpAddr) -> Option<&mut (TokenBucket, TokenBucket)> {
+    fn slot(&mut self, source: IpAddr) -> Option<&mut SourceBuckets> {
         let prefix = match source {
             IpAddr::V4(address) => u64::from(u32::from(address)),
             IpAddr::V6(address) => (u128::from(address) >> 64) as u64,
@@ -178,7 +187,7 @@ mod tests {
         let slot = || {
             let mut limiter = HandshakeLimiter::new();
             limiter.check(Instant::now(), address(1));
-            let is_used = |(unproven, _): &(TokenBucket, _)| unproven.0.is_some();
+            let is_used = |buckets: &SourceBuckets| buckets.unproven.0.is_some();
             limiter.sources.iter().position(is_used).unwrap().to_le_bytes()
         };
         assert_eq!(1 << random_bits(slot), SLOTS);

@@ -60,7 +60,9 @@ impl Keyring {
         if !self.has_two_preshared_keys() {
             return is_stale;
         }
-        (self.standby, self.second_preshared_key, self.active.is_second) = (None, None, false);
+        self.standby = None;
+        self.second_preshared_key = None;
+        self.active.is_second = false;
         true
     }
 
@@ -124,7 +126,8 @@ impl Keyring {
     ///
     /// An initiation or a late packet is not enough: anyone can replay an old one.
     pub(super) fn confirm(&mut self) {
-        (self.is_provisional, self.mismatch) = (false, None);
+        self.is_provisional = false;
+        self.mismatch = None;
     }
 
     /// Records a handshake response that the active preshared key cannot open.

@@ -74,8 +74,13 @@ impl Outbox {
                 burst.segments += 1;
             }
             _ => {
-                let (segment_size, has_gossip) = (bytes.len(), false);
-                self.bursts.push(Burst { envelope, segment_size, segments: 1, bytes, has_gossip });
+                self.bursts.push(Burst {
+                    envelope,
+                    segment_size: bytes.len(),
+                    segments: 1,
+                    bytes,
+                    has_gossip: false,
+                });
             }
         }
     }
@@ -96,7 +101,8 @@ impl Outbox {
     /// buffer.
     pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
         let Some(burst) = self.bursts.get(self.next) else {
-            (self.next, self.used) = (0, 0);
+            self.next = 0;
+            self.used = 0;
             self.bursts.clear();
             return None;
         };

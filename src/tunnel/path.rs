@@ -247,7 +247,8 @@ impl PathSelector {
         if let Some(first) = first
             && !self.current.is_some_and(|current| self.is_listed(current.address))
         {
-            (self.current, self.loss) = (Some(first.address.into()), 0);
+            self.current = Some(first.address.into());
+            self.loss = 0;
         }
         let is_candidate =
             |address: &_| self.candidates.iter().any(|candidate| candidate.address == *address);
@@ -317,8 +318,10 @@ impl PathSelector {
             self.tcp.heard_by_udp = Some(now);
             return false;
         }
-        (self.tcp.heard_by_tcp, self.tcp.last_activity) = (Some(now), Some(now));
-        (self.tcp.last_ip, self.tcp.is_unroutable) = (Some(from.address.ip()), false);
+        self.tcp.heard_by_tcp = Some(now);
+        self.tcp.last_activity = Some(now);
+        self.tcp.last_ip = Some(from.address.ip());
+        self.tcp.is_unroutable = false;
         let before = self.tcp.connection.replace(*from);
         before.is_none_or(|before| before.stream != from.stream)
     }
@@ -344,7 +347,8 @@ impl PathSelector {
 
     /// Forgets the TCP connection. Returns true if it was in use.
     pub(super) fn connection_closed(&mut self) -> bool {
-        (self.tcp.connection, self.tcp.report) = (None, None);
+        self.tcp.connection = None;
+        self.tcp.report = None;
         std::mem::take(&mut self.tcp.was_in_use)
     }
 

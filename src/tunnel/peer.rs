@@ -19,7 +19,7 @@ use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Failing, PathSelector, Purpose};
 use super::probe::Probes;
-use super::resend::{Gossip, ResendBuffer};
+use super::resend::{Batch, Gossip, ResendBuffer};
 use super::resets::{Cluster, Link, LinkState, Resets};
 use super::session::{Opened, Received, RoundTrip};
 use super::sessions::{Identity, Sessions};
@@ -204,7 +204,7 @@ impl Peer {
             self.timers.batch_wanted(cx.now);
             return;
         }
-        let [lost, repeats] = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
+        let Batch { lost, repeats } = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
             self.timers.gossip_resent(cx.now);
@@ -652,8 +652,8 @@ impl Peer {
             cx.probes.tunnel_interrupted(cx.id);
         }
         if was_down && let Some(endpoint) = self.path.udp_endpoint() {
-            let (peer, endpoint) = (self.public_key, endpoint.address);
-            cx.events.push_back(Event::Established { peer, endpoint });
+            let event = Event::Established { peer: self.public_key, endpoint: endpoint.address };
+            cx.events.push_back(event);
         }
         while let Some(packet) = self.staged.pop_front() {
             self.send_data(cx, &packet);
@@ -979,7 +979,8 @@ impl Peer {
     /// Returns the state of the tunnel to the peer, without the host firewalls that [`Probes`]
     /// finds.
     pub(super) fn health(&self, now: Instant) -> Condition {
-        let (heard, unanswered) = (self.last_heard(), self.timers.unanswered_initiations());
+        let heard = self.last_heard();
+        let unanswered = self.timers.unanswered_initiations();
         let lacks_path = self.timers.has_heartbeat() && !self.path.has_destination(now);
         let health =
             self.evidence.health(now, heard, unanswered, lacks_path, self.has_session(now));

@@ -74,6 +74,14 @@ struct Entry {
     resends: u8,
 }
 
+/// The packets that are resent together.
+pub(super) struct Batch {
+    /// Packets that the peer has missed.
+    pub(super) lost: Vec<Vec<u8>>,
+    /// Second copies of earlier resends.
+    pub(super) repeats: Vec<Vec<u8>>,
+}
+
 /// What is known about the pending packets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -217,10 +225,10 @@ impl ResendBuffer {
         !self.due.is_empty() || !self.due_repeats.is_empty()
     }
 
-    /// Returns the next batch to send: the lost packets, and the second copies of earlier resends.
+    /// Returns the next batch to send.
     ///
     /// If the path `is_reliable`, as TCP is, the lost packets get no second copy later.
-    pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> [Vec<Vec<u8>>; 2] {
+    pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> Batch {
         let mut lost = Vec::new();
         for entry in self.due.drain(..self.due.len().min(BATCH_LEN)) {
             lost.push(entry.packet.clone());
@@ -234,7 +242,7 @@ impl ResendBuffer {
             self.repeats.extend_from_slice(&lost);
         }
         let repeats = self.due_repeats.len().min(BATCH_LEN - lost.len());
-        [lost, self.due_repeats.drain(..repeats).collect()]
+        Batch { lost, repeats: self.due_repeats.drain(..repeats).collect() }
     }
 
     /// Postpones the due packets until the peer is heard again, because they cannot be sent.
@@ -295,7 +303,8 @@ impl ResendBuffer {
     /// The messages that are piggybacked on a discarded ping still arrive: memberlist has also sent
     /// them in other datagrams, to this member or to one that passes them on.
     fn discard_superseded_pings(&mut self) {
-        let (mut pinged, mut decompressor) = (HashSet::new(), Decompressor::default());
+        let mut pinged = HashSet::new();
+        let mut decompressor = Decompressor::default();
         for entry in std::mem::take(&mut self.due).into_iter().rev() {
             let member = pinged_member(&entry.packet, &mut decompressor);
             if member.is_none_or(|member| pinged.insert(member)) {
@@ -351,9 +360,9 @@ mod tests {
             buffer.hold();
             buffer.release();
             buffer.schedule_lost(now);
-            let [lost, _] = buffer.take_batch(now, false);
+            let lost = buffer.take_batch(now, false).lost;
             buffer.schedule_repeats();
-            let [_, repeats] = buffer.take_batch(now, false);
+            let repeats = buffer.take_batch(now, false).repeats;
             lost.len() + repeats.len()
         });
         assert_eq!(copies, [2, 2, 2, 0, 0]);

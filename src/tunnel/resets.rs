@@ -146,7 +146,8 @@ impl Resets {
 
     /// Handles the peer's response to a SYN. `response` is `None` for an ICMP error.
     pub(super) fn responded(&mut self, now: Instant, response: Option<Segment>) {
-        (self.join_started, self.responded) = (None, Some(now));
+        self.join_started = None;
+        self.responded = Some(now);
         self.attempts
             .retain(|attempt| response.is_some_and(|segment| segment.to != attempt.syn.from));
     }
@@ -202,7 +203,8 @@ impl Resets {
     ///
     /// That is after the grace period, and after a reachable peer could have answered the last SYN.
     fn join_deadline(&self, link: Link) -> Option<Instant> {
-        let (started, sent) = (self.join_started?, self.attempts.back()?.sent);
+        let started = self.join_started?;
+        let sent = self.attempts.back()?.sent;
         let is_unreachable = self.unreachable_at(link).is_some_and(|at| at <= sent);
         let timeout = if is_unreachable { CONNECT_TIME } else { self.response_time() };
         Some((started + GRACE_PERIOD).max(sent + timeout))

@@ -33,7 +33,8 @@ pub(crate) fn seal(ephemeral: &PrivateKey, recipient: &PublicKey, text: &[u8]) -
 /// Returns the contents of a box; `None` if it is for another key, or damaged.
 pub(crate) fn open(own: &PrivateKey, sealed: &[u8]) -> Option<Vec<u8>> {
     let (sender, text) = sealed.split_first_chunk::<KEY_LEN>()?;
-    let (sender, mut text) = (PublicKey::from_bytes(*sender), text.to_vec());
+    let sender = PublicKey::from_bytes(*sender);
+    let mut text = text.to_vec();
     let length = with_key(own, &sender, [&sender, &own.public_key()], |key, nonce| {
         key.open_in_place(nonce, Aad::empty(), &mut text).ok().map(|text| text.len())
     });

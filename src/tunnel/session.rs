@@ -28,7 +28,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(index: u32, at: Instant, initiator: bool) -> Self {
-        let (fresh_until, usable_until) = (at + REKEY_AFTER_TIME, at + REJECT_AFTER_TIME);
+        let fresh_until = at + REKEY_AFTER_TIME;
+        let usable_until = at + REJECT_AFTER_TIME;
         Self { index, at, fresh_until, usable_until, initiator, expected: 0 }
     }
 

@@ -19,7 +19,8 @@ const EPOCH: u64 = 1 << 62;
 /// Returns the time at which an initiation was created, since 1970 (section 5.4.2 of the paper).
 pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -> Option<Duration> {
     let ephemeral: [u8; 32] = initiation.get(8..40)?.try_into().ok()?;
-    let (key, timestamp) = (initiation.get(40..88)?, initiation.get(88..116)?);
+    let key = initiation.get(40..88)?;
+    let timestamp = initiation.get(88..116)?;
     let chain = hash(&[CONSTRUCTION]);
     let seen = hash(&[&hash(&[&chain, IDENTIFIER]), PublicKey::from(secret).as_bytes()]);
     let seen = hash(&[&hash(&[&seen, &ephemeral]), key]);
@@ -28,7 +29,8 @@ pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -
     let [chain, _] = derive(&chain, shared.as_bytes())?;
     let [_, key] = derive(&chain, secret.diffie_hellman(peer).as_bytes())?;
     let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).ok()?);
-    let (nonce, mut timestamp) = (Nonce::assume_unique_for_key([0; 12]), timestamp.to_vec());
+    let nonce = Nonce::assume_unique_for_key([0; 12]);
+    let mut timestamp = timestamp.to_vec();
     let text = key.open_in_place(nonce, Aad::from(seen), &mut timestamp).ok()?;
     let (seconds, nanos) = text.split_first_chunk()?;
     let seconds = u64::from_be_bytes(*seconds).checked_sub(EPOCH)?;

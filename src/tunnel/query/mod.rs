@@ -164,7 +164,8 @@ impl Queries {
         if let Some(original) = request.original {
             return original.response(message.payload);
         }
-        let (from, about) = (cx.peers.get(id)?.public_key(), request.about);
+        let from = cx.peers.get(id)?.public_key();
+        let about = request.about;
         cx.events.push_back(Event::Answer { from, about, text: message.payload.to_vec() });
         None
     }
@@ -189,7 +190,8 @@ impl Queries {
         }
         let limit = original.map_or(cx.mtu, |request| request.length);
         let length = message::packet_len(destination, max_len).min(limit);
-        let (at, number) = (cx.now, cx.rng.u64(..));
+        let at = cx.now;
+        let number = cx.rng.u64(..);
         let prefix = about.as_ref().map_or(0, message::key_prefix);
         let message = Message { is_response: false, number, about: prefix, payload };
         let packet = message.to_packet(source, destination, length)?;
