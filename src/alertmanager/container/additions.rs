@@ -102,9 +102,9 @@ impl<'a> Additions<'a> {
         ));
         text += &format!("\nservices:\n  {}:\n", yaml(service));
         if let Some([binary, flags @ ..]) = self.command.as_deref() {
-            let words = self.launcher.iter().chain([binary]).map(|word| yaml_in_list(word));
-            text +=
-                &format!("    entrypoint: [{LAUNCHER}, {}]\n", Vec::from_iter(words).join(", "));
+            let words: Vec<_> =
+                self.launcher.iter().chain([binary]).map(|word| yaml_in_list(word)).collect();
+            text += &format!("    entrypoint: [{LAUNCHER}, {}]\n", words.join(", "));
             text += if flags.is_empty() { "    command: []\n" } else { "    command:\n" };
             text.extend(flags.iter().map(|flag| format!("      - {}\n", yaml(flag))));
         }
@@ -152,7 +152,7 @@ impl<'a> Additions<'a> {
             let start: Vec<_> = self.launcher.iter().chain([binary]).map(shell::quote).collect();
             let words = [start.join(" ")].into_iter().chain(flags.iter().map(shell::quote));
             text += "\nReplace the words after the image with these:";
-            text += &lines(&Vec::from_iter(words));
+            text += &lines(&words.collect::<Vec<_>>());
             if flags.iter().any(|flag| flag.contains(['%', '$'])) {
                 text += "\nIn a systemd unit, write each % and $ twice.\n";
             }
