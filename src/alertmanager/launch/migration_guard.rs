@@ -141,7 +141,8 @@ fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
     if listed.is_empty() {
         return at_old_address.len();
     }
-    running(&Vec::from_iter(listed), flags).len()
+    let addresses: Vec<_> = listed.into_iter().collect();
+    running(&addresses, flags).len()
 }
 
 fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> Vec<SocketAddr> {
@@ -179,5 +180,5 @@ fn resolve(peers: &[String]) -> Vec<SocketAddr> {
         let has_ipv4 = addresses.iter().any(SocketAddr::is_ipv4);
         all.extend(addresses.into_iter().filter(|address| address.is_ipv4() == has_ipv4));
     }
-    Vec::from_iter(all)
+    all.into_iter().collect()
 }

@@ -71,8 +71,14 @@ struct ChildMember<'a> {
     signals: &'a Blocked,
     /// True once the launcher itself has been told to stop.
     is_stopping: bool,
-    /// When the last rehearsal failed, and Alertmanager's error.
-    failed_rehearsal: Option<(Instant, String)>,
+    /// The most recent rehearsal that failed.
+    failed_rehearsal: Option<FailedRehearsal>,
+}
+
+struct FailedRehearsal {
+    time: Instant,
+    /// Alertmanager's own error message.
+    error: String,
 }
 
 impl ChildMember<'_> {
@@ -88,7 +94,9 @@ impl ChildMember<'_> {
     }
 
     fn is_rehearsal_due(&self) -> bool {
-        self.failed_rehearsal.as_ref().is_none_or(|(time, _)| time.elapsed() > REHEARSAL_INTERVAL)
+        self.failed_rehearsal
+            .as_ref()
+            .is_none_or(|failed| failed.time.elapsed() > REHEARSAL_INTERVAL)
     }
 
     /// Tries a copy of Alertmanager, and returns true if it starts. Each new error is logged.
@@ -98,12 +106,12 @@ impl ChildMember<'_> {
             return true;
         };
 
-        if self.failed_rehearsal.as_ref().is_none_or(|(_, logged)| *logged != error) {
+        if self.failed_rehearsal.as_ref().is_none_or(|failed| failed.error != error) {
             warn(&format!(
                 "the overlay is up, but Alertmanager is not restarted until it would start again: {error}"
             ));
         }
-        self.failed_rehearsal = Some((Instant::now(), error));
+        self.failed_rehearsal = Some(FailedRehearsal { time: Instant::now(), error });
         false
     }
 

@@ -230,8 +230,8 @@ impl Wrapper {
     /// calls.
     fn read_included(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
-        let mut files = BTreeSet::from_iter(scripts.iter().cloned());
-        let mut variables = Vec::from_iter(environment.variables);
+        let mut files: BTreeSet<_> = scripts.iter().cloned().collect();
+        let mut variables: Vec<_> = environment.variables.iter().collect();
 
         // The added lines may include more, so the list grows while it is read.
         let mut next = 0;
@@ -330,7 +330,8 @@ impl Line {
     /// Returns advice on how to insert `launcher` into this line; `None` unless the line seems to
     /// start Alertmanager.
     fn advice(&self, launcher: &str) -> Option<String> {
-        let (place, line) = (&self.place, self.text.trim());
+        let place = &self.place;
+        let line = self.text.trim();
         let (before, command) = line.split_at(binary_in_line(line)?);
 
         // Advise `exec` if the line lacks it. A shell does not pass SIGTERM on, so Alertmanager
