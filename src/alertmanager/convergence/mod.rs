@@ -281,7 +281,7 @@ impl Convergence {
             }
         };
 
-        let machines = Vec::from_iter(cluster.machines.iter().filter(is_member));
+        let machines: Vec<_> = cluster.machines.iter().filter(is_member).collect();
         let mut pairs = connectivity::pairs(&machines);
         for machine in machines {
             let is_awaited = self.reporters.awaits(&machine.public_key, machine.report.is_some());

@@ -226,7 +226,7 @@ fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -
     }
     match firewalls.is_empty() {
         true => connectivity::pairs(&machines).broken,
-        false => Vec::from_iter(firewalls),
+        false => firewalls.into_iter().collect(),
     }
 }
 

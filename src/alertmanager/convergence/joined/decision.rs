@@ -159,7 +159,7 @@ impl Judge {
 
         // Wait for a member's previous instance to be dropped only if that member is on the
         // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
-        let has_moved = |responder: &Responder| config.is_in_overlay(responder.identity.0.ip());
+        let has_moved = |responder: &Responder| config.is_in_overlay(responder.advertised().ip());
         if self.purpose != Purpose::BeforeRollback
             && let Some(cause) = shared_turn(&responders, has_moved)
         {
@@ -198,7 +198,7 @@ impl Judge {
         status: &DaemonState,
     ) -> Option<String> {
         let is_other = |machine: &&Machine| machine.public_key != status.interface.public_key;
-        let witnesses = Vec::from_iter(machines.reports.machines.iter().filter(is_other));
+        let witnesses: Vec<_> = machines.reports.machines.iter().filter(is_other).collect();
 
         let earlier = self.last_cut.take().filter(|_| !machines.unheard.is_empty());
         self.last_cut = machines
@@ -228,7 +228,7 @@ impl Unheard {
             .iter()
             .skip(1)
             .filter(|responder| candidates.iter().any(|member| responder.listed.contains(member)));
-        let listers = Vec::from_iter(listers.map(|responder| responder.machine.as_str()));
+        let listers: Vec<_> = listers.map(|responder| responder.machine.as_str()).collect();
 
         let view_of = |name: &str| {
             let report =
@@ -257,12 +257,14 @@ fn sort_machines(
 ) -> Result<Machines, Obstacle> {
     let report_of = |key: &str| reports.machines.iter().find(|machine| machine.public_key == key);
     let mut machines = Machines { reachable: vec![own], ..Machines::default() };
-    let mut running: Vec<&Machine> = Vec::from_iter(report_of(&status.interface.public_key));
-    let (mut missing, mut awaited) = (Vec::new(), Vec::new());
+    let mut running: Vec<&Machine> = report_of(&status.interface.public_key).into_iter().collect();
+    let mut missing = Vec::new();
+    let mut awaited = Vec::new();
 
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
         let Some(ip) = config.address_of(peer) else { continue };
-        let (name, address) = (peer.label(), (ip, config.gossip_port()).into());
+        let name = peer.label();
+        let address = (ip, config.gossip_port()).into();
         let is_same =
             |tunnel: &&PeerStatus| tunnel.public_key.parse().is_ok_and(|key| peer.has_key(&key));
         let Some(tunnel) = status.peers.iter().find(is_same) else {

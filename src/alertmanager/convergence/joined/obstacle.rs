@@ -77,7 +77,7 @@ impl Obstacle {
                 };
                 let describe = |address| describe_out_of_reach(address, config, &absent);
                 let members: Vec<_> = out_of_reach.into_iter().map(describe).collect();
-                [members, splits, absent, Vec::from_iter(advice)].concat()
+                [members, splits, absent, advice.into_iter().collect()].concat()
             }
             Self::CutOff(cause) => vec![cause, ASK_DOCTOR.to_owned()],
             Self::PortNotProbed { interface } => {

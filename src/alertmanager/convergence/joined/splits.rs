@@ -1,6 +1,7 @@
 //! Compares the member lists of the members that answer on the overlay.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::alertmanager::census::{self, Answer, Identity};
@@ -28,10 +29,22 @@ pub(super) struct Responder {
 }
 
 impl Responder {
+    /// Returns the gossip address that this member advertises.
+    pub(super) fn advertised(&self) -> SocketAddr {
+        let (address, _) = &self.identity;
+        *address
+    }
+
+    /// Returns true if `previous` has this member's address but another name, as after a restart.
+    fn replaces(&self, previous: &Identity) -> bool {
+        let (address, _) = previous;
+        self.advertised() == *address && self.identity != *previous
+    }
     /// Returns the members that this member waits for before it notifies: those whose names sort
     /// before its own.
     fn ahead(&self) -> impl Iterator<Item = &Identity> {
-        self.listed.union(&self.suspects).filter(|(_, name)| *name < self.identity.1)
+        let (_, own_name) = &self.identity;
+        self.listed.union(&self.suspects).filter(move |(_, name)| name < own_name)
     }
 }
 
@@ -44,7 +57,9 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let answers = census::take(members, label, timeout);
     let running = answers.iter().filter(|answer| !matches!(answer, Err(Error::Connect(_)))).count();
     let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
-    let (mut responders, mut found, mut own_problem) = (Vec::new(), Vec::new(), None);
+    let mut responders = Vec::new();
+    let mut found = Vec::new();
+    let mut own_problem = None;
 
     for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
         match answer {
@@ -123,10 +138,8 @@ pub(super) fn shared_turn(
     members: &[Responder],
     has_moved: impl Fn(&Responder) -> bool,
 ) -> Option<String> {
-    let successor = |of: &Identity| {
-        members
-            .iter()
-            .find(|member| has_moved(member) && member.identity.0 == of.0 && member.identity != *of)
+    let successor = |previous: &Identity| {
+        members.iter().find(|member| has_moved(member) && member.replaces(previous))
     };
     for one in members {
         for other in members.iter().filter(|member| member.ahead().count() == one.ahead().count()) {
