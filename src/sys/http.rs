@@ -47,7 +47,8 @@ pub(crate) fn escape(text: &str) -> String {
 
 /// Reads the response to a [`request`].
 pub(crate) fn read_response(mut stream: impl Read) -> io::Result<Response> {
-    let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
+    let mut received = Vec::new();
+    let mut chunk = [0; 4096];
     let (mut response, content_length) = loop {
         let length = stream.read(&mut chunk)?;
         received.extend(chunk.iter().take(length));

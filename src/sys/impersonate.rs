@@ -62,7 +62,8 @@ impl Ids {
         needed: Access,
     ) -> Option<Result<(), Errno>> {
         let path = CString::new(path.as_os_str().as_bytes()).ok()?;
-        let (ids, directory) = (self.clone(), directory.as_raw_fd());
+        let ids = self.clone();
+        let directory = directory.as_raw_fd();
         let root = root.map(|root| root.try_clone_to_owned()).transpose().ok()?;
         let ask = move || {
             // SAFETY: `alarm` has no precondition.

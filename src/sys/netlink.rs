@@ -96,7 +96,8 @@ impl Netlink {
 
     fn exchange(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         rustix::net::send(&self.0, messages, SendFlags::empty())?;
-        let (mut answers, mut result) = (Vec::new(), Ok(()));
+        let mut answers = Vec::new();
+        let mut result = Ok(());
         // The kernel responds before `send` returns, so do not wait. Read all responses, even after
         // an error, so that the next request does not receive them.
         while let Some(datagram) = self.receive()? {
@@ -191,7 +192,9 @@ pub fn message(kind: u16, flags: i32, parts: &[&[u8]]) -> Vec<u8> {
     let length = (HEADER + body.len()) as u32;
     let flags = (libc::NLM_F_REQUEST | flags) as u16;
     let request = own_number().to_ne_bytes();
-    let (length, kind, flags) = (length.to_ne_bytes(), kind.to_ne_bytes(), flags.to_ne_bytes());
+    let length = length.to_ne_bytes();
+    let kind = kind.to_ne_bytes();
+    let flags = flags.to_ne_bytes();
     [&length[..], &kind, &flags, &request, &[0; 4], &body].concat()
 }
 
@@ -422,7 +425,8 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
         step(BPF_RET | BPF_K, 0, 0),
     ];
     let filter = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
-    let (socket, length) = (netlink.0.as_raw_fd(), size_of_val(&filter) as libc::socklen_t);
+    let socket = netlink.0.as_raw_fd();
+    let length = size_of_val(&filter) as libc::socklen_t;
     let (level, name) = (libc::SOL_SOCKET, libc::SO_ATTACH_FILTER);
     // SAFETY: the kernel copies `len` instructions, which live through the call.
     sys::checked(unsafe {

@@ -33,7 +33,8 @@ impl TimedStream {
     pub(crate) fn unix(path: &Path, timeout: Duration) -> io::Result<Self> {
         let socket =
             net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        let (stream, address) = (Self::new(socket, timeout), SocketAddrUnix::new(path)?);
+        let stream = Self::new(socket, timeout);
+        let address = SocketAddrUnix::new(path)?;
         // `connect` blocks while the server's backlog is full.
         stream.run(Timeout::Send, |socket| net::connect(socket, &address))?;
         Ok(stream)

@@ -20,7 +20,8 @@ impl User {
     /// Looks up a user and an optional group, each a name or a number.
     pub(crate) fn resolve(spec: &str) -> Result<Self, String> {
         let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-        let (passwd, group_file) = (read("/etc/passwd"), read("/etc/group"));
+        let passwd = read("/etc/passwd");
+        let group_file = read("/etc/group");
         let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
 
         let mut found = Self::from_files(user, &passwd, &group_file)

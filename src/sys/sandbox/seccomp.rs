@@ -48,7 +48,7 @@ const SIOCSPGRP: u32 = 0x8902;
 const TIOCSIG: u32 = 0x4004_5436;
 const SYS_PROCESS_MRELEASE: c_long = 448;
 
-/// A call is denied if all of its conditions hold.
+/// The number of a system call, and the conditions that must all hold for it to be denied.
 type Rule = (c_long, Vec<Condition>);
 
 /// A condition on 32 bits of an argument.
@@ -97,16 +97,18 @@ pub(super) fn restrict_to_standard_streams() -> io::Result<bool> {
 fn install(mut program: Vec<sock_filter>) -> io::Result<bool> {
     let length = program.len().try_into().map_err(io::Error::other)?;
     let filter = libc::sock_fprog { len: length, filter: program.as_mut_ptr() };
-    let (mode, address) = (libc::SECCOMP_MODE_FILTER as libc::c_ulong, &raw const filter);
+    let address = &raw const filter;
     // Prefer seccomp(2) with `SPEC_ALLOW`: without that flag, Linux before 5.16 enables slow
     // Spectre mitigations. systemd's own filter may deny seccomp(2), so fall back to prctl(2).
-    let (set, fast) = (libc::SECCOMP_SET_MODE_FILTER, libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW);
+    let operation = libc::SECCOMP_SET_MODE_FILTER;
+    let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     // SAFETY: the kernel copies `len` instructions, which live through the call.
-    let result = unsafe { libc::syscall(libc::SYS_seccomp, set, fast, address) };
+    let result = unsafe { libc::syscall(libc::SYS_seccomp, operation, flags, address) };
     if result == 0 {
         return Ok(true);
     }
-    // SAFETY: as above.
+    let mode = libc::SECCOMP_MODE_FILTER as libc::c_ulong;
+    // SAFETY: the kernel copies `len` instructions, which live through the call.
     let result = unsafe { libc::prctl(libc::PR_SET_SECCOMP, mode, address, 0, 0) };
     match checked(result) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(false),
