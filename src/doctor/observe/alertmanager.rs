@@ -133,7 +133,7 @@ fn other_containers(facts: &Facts, interface: &InterfaceStatus) -> Vec<String> {
         process.launch_mode().is_none() && process.flags().gossip_port().is_some()
     };
     let processes = live_cluster::processes().into_iter().filter(lacks_launcher);
-    processes.filter_map(|process| Some(process.other_container()?.1)).collect()
+    processes.filter_map(|process| process.other_container()).map(|(_, id)| id).collect()
 }
 
 /// Inspects a member that is expected to work.

@@ -24,7 +24,8 @@ use crate::sys::udp::Udp;
 /// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
 pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let interface = running.map(|status| &status.interface);
-    let (name, listen_port) = (&config.interface.name, config.interface.listen_port);
+    let name = &config.interface.name;
+    let listen_port = config.interface.listen_port;
     let from_error = |error: Error| Warning::other(error.to_string());
 
     let has_name = interface.is_some_and(|running| running.name == *name);
@@ -33,7 +34,8 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     // conflict.
     let is_stored = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
 
-    let mut found = Vec::from_iter(taken_name.filter(|_| !is_stored).map(from_error));
+    let mut found = Vec::new();
+    found.extend(taken_name.filter(|_| !is_stored).map(from_error));
     found.extend(ipv6(config).map(from_error));
     found.extend(namespace(config));
     if !is_stored && interface.is_none_or(|running| running.listen_port != listen_port) {

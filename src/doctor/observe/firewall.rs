@@ -58,9 +58,17 @@ pub(super) fn outbound(is_ipv4: bool) -> Vec<Firewall> {
 
 /// The rules for one address family, in the caller's network namespace.
 struct Listings {
-    /// The output of `iptables-save`, for each back end's command.
-    iptables: [(String, String); 2],
+    /// The rules of both back ends, legacy and nft.
+    iptables: [IptablesListing; 2],
     nftables: Ruleset,
+}
+
+/// The rules of one iptables back end.
+struct IptablesListing {
+    /// The command that manages these rules, such as `iptables-legacy`.
+    command: String,
+    /// The output of its `-save` command.
+    saved: String,
 }
 
 impl Listings {
@@ -71,7 +79,7 @@ impl Listings {
         let iptables = [plain.to_owned(), format!("{plain}-{other}")].map(|command| {
             // Unlike `iptables -S`, this loads no kernel module.
             let saved = output(&format!("{command}-save"), &[]);
-            (command, saved)
+            IptablesListing { command, saved }
         });
         Self { iptables, nftables: Ruleset::from_nft(&output("nft", &["list", "ruleset"])) }
     }
@@ -82,7 +90,7 @@ impl Listings {
         }
 
         let mut found = Vec::new();
-        for (command, saved) in &self.iptables {
+        for IptablesListing { command, saved } in &self.iptables {
             found.extend(in_iptables(command.clone(), saved, direction));
         }
         if let Some(denies_by_default) = self.nftables.denies_by_default(direction) {
@@ -109,7 +117,8 @@ fn front_end(direction: Direction) -> Option<Tool> {
 
 /// Returns the firewall in a listing of iptables-save. Docker's rules, in FORWARD, do not count.
 fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Firewall> {
-    let table = saved.split_once("*filter\n")?.1.split("\nCOMMIT").next()?;
+    let (_, from_filter) = saved.split_once("*filter\n")?;
+    let table = from_filter.split("\nCOMMIT").next()?;
     let hooked = direction.hook().to_uppercase();
     let mut denies_by_default = table.contains(&format!(":{hooked} DROP"));
     let mut drops = denies_by_default;

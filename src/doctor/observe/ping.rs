@@ -133,7 +133,8 @@ impl Socket {
         // The token and its complement cancel out, so the IPv4 checksum depends only on the
         // sequence number. For ICMPv6, the kernel computes the checksum.
         let (kind, checksum) = if self.is_ipv4 { (8, 0xf7ff - sequence) } else { (128, 0) };
-        let (checksum, sequence) = (checksum.to_be_bytes(), sequence.to_be_bytes());
+        let checksum = checksum.to_be_bytes();
+        let sequence = sequence.to_be_bytes();
         let complement = self.token.map(|byte| !byte);
         let mut request = [[kind, 0], checksum, [0, 0], sequence, self.token, complement].concat();
         request.resize(length, 0);

@@ -21,7 +21,8 @@ const MAX_POLLS: usize = 24;
 /// # Errors
 /// hushwire does not respond.
 pub(super) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
-    let (mut deadline, mut polls) = (None, 0);
+    let mut deadline = None;
+    let mut polls = 0;
     loop {
         let status = fetch_state(interface)?;
         let (cluster, cluster_error) = match fetch_cluster_state(interface) {
