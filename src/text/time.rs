@@ -64,7 +64,8 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
 /// zone of the reference time `context`.
 pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
     let [at, context] = [unix, context].map(|seconds| timestamp(seconds.cast_signed()));
-    let (local, info) = (zone.to_datetime(at), zone.to_offset_info(at));
+    let local = zone.to_datetime(at);
+    let info = zone.to_offset_info(at);
     let mut text = format!("{:02}:{:02}:{:02}", local.hour(), local.minute(), local.second());
     if local.date() != zone.to_datetime(context).date() {
         text = format!("{} {text}", local.date());
@@ -156,7 +157,8 @@ impl TimeArg {
                 // When daylight saving time ends, an hour occurs twice. When it begins, one is
                 // skipped.
                 let occurrences = dates.into_iter().flatten().flat_map(|date| {
-                    let (civil, zone) = (date.to_datetime(time), &zone);
+                    let civil = date.to_datetime(time);
+                    let zone = &zone;
                     let ambiguous = zone.to_ambiguous_timestamp(civil);
                     let both = [ambiguous.earlier(), ambiguous.later()].into_iter().flatten();
                     both.filter(move |at| zone.to_datetime(*at) == civil)
@@ -182,7 +184,8 @@ fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String
     let own =
         infos.find(|info| info.abbreviation().eq_ignore_ascii_case(name)).map(|info| info.offset());
     let common = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-    match own.or_else(|| Offset::from_seconds(common?.1 * 60).ok()) {
+    let common = common.and_then(|&(_, minutes)| Offset::from_seconds(minutes * 60).ok());
+    match own.or(common) {
         Some(offset) => Ok(TimeZone::fixed(offset)),
         None => TimeZone::get(name).map_err(|_| {
             format!(
@@ -230,11 +233,17 @@ struct Fields<'a> {
     year: Option<i16>,
     month: Option<i8>,
     day: Option<i8>,
-    /// Hour, minute and second.
-    clock: Option<(i8, i8, Option<i8>)>,
+    clock: Option<Clock>,
     is_pm: Option<bool>,
     offset: Option<Offset>,
     zone_name: Option<&'a str>,
+}
+
+/// A time of day as it was written, not yet validated.
+struct Clock {
+    hour: i8,
+    minute: i8,
+    second: Option<i8>,
 }
 
 impl<'a> Fields<'a> {
@@ -272,11 +281,12 @@ impl<'a> Fields<'a> {
         let (clock, suffix) = word.split_at(end.unwrap_or(word.len()));
         if clock.contains(':') {
             let parts: Option<Vec<_>> = strip_fraction(clock)?.split(':').map(number).collect();
-            match parts?[..] {
-                [hour, minute] => set(&mut self.clock, (hour, minute, None))?,
-                [hour, minute, second] => set(&mut self.clock, (hour, minute, Some(second)))?,
+            let clock = match parts?[..] {
+                [hour, minute] => Clock { hour, minute, second: None },
+                [hour, minute, second] => Clock { hour, minute, second: Some(second) },
                 _ => return None,
-            }
+            };
+            set(&mut self.clock, clock)?;
             return if suffix.is_empty() { Some(()) } else { self.add(suffix) };
         }
         if let Some((date, time)) = word.split_once(['T', 't']) {
@@ -311,7 +321,7 @@ impl<'a> Fields<'a> {
             }
             _ => return None,
         };
-        let (hour, minute, second) = self.clock?;
+        let Clock { hour, minute, second } = self.clock?;
         let hour = match self.is_pm {
             Some(is_pm) => (1..=12).contains(&hour).then(|| hour % 12 + 12 * i8::from(is_pm))?,
             None => hour,
