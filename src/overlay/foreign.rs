@@ -32,7 +32,7 @@ pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, S
         .into_iter()
         .filter(|(name, group, _)| !is_own(name, *group))
         .flat_map(|(name, _, addresses)| {
-            addresses.into_iter().map(move |a| (a.addr(), name.clone()))
+            addresses.into_iter().map(move |address| (address.addr(), name.clone()))
         })
         .collect()
 }
@@ -44,7 +44,8 @@ pub(crate) fn addresses_of_others_in(
     is_own: impl Fn(&str, u32) -> bool,
 ) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
-    let is_wanted = |address: &IpNet| networks.iter().any(|it| it.contains(&address.addr()));
+    let is_wanted =
+        |address: &IpNet| networks.iter().any(|network| network.contains(&address.addr()));
     interface::with_address(&kernel, libc::IFF_UP, is_wanted)
         .filter(|(name, group, _)| !is_own(name, *group))
         .map(|(name, _, address)| (address.addr(), name))

@@ -151,9 +151,9 @@ impl<'k> Interface<'k> {
         };
         let is_there = |route: &IpNet| {
             let network = octets(route.network());
-            present.iter().any(|there| {
-                let [_, length, ..] = there.header;
-                there.network == network && length == route.prefix_len()
+            present.iter().any(|installed| {
+                let [_, length, ..] = installed.header;
+                installed.network == network && length == route.prefix_len()
             })
         };
         Ok(self.is_up() && routes.iter().filter(is_needed).all(is_there))
@@ -240,16 +240,17 @@ impl<'k> Interface<'k> {
         let main = libc::RT_TABLE_MAIN.into();
         let mut wanted: BTreeMap<_, _> =
             overlay.routes.iter().map(|network| (route(network, main), *network)).collect();
-        let families: BTreeSet<_> = overlay.routes.iter().map(|it| family(it.addr())).collect();
-        for its in families {
-            let corrected = policy_rules::correct(self.kernel, &overlay.interface, its)
+        let families: BTreeSet<_> =
+            overlay.routes.iter().map(|route| family(route.addr())).collect();
+        for address_family in families {
+            let corrected = policy_rules::correct(self.kernel, &overlay.interface, address_family)
                 .map_err(|error| self.refused("add its routing rule", error))?;
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
             // Only host routes go into our own table. Subnet routes stay in the main table, where a
             // longer prefix of another interface takes precedence.
             let singles = overlay.routes.iter().filter(|route| is_single(route));
-            let singles = singles.filter(|it| family(it.addr()) == its);
+            let singles = singles.filter(|route| family(route.addr()) == address_family);
             let table = policy_rules::table(&overlay.interface);
             wanted.extend(singles.map(|address| (route(address, table), *address)));
         }

@@ -276,7 +276,9 @@ impl Reconciler {
         if self.tun.is_none() {
             self.tun = Some(create(&self.overlay.interface, own)?);
             self.is_new_tun = true;
-            with_interface(self.tun.as_ref(), |it| it.correct_settings(&self.overlay))?;
+            with_interface(self.tun.as_ref(), |interface| {
+                interface.correct_settings(&self.overlay)
+            })?;
         }
         Ok(())
     }

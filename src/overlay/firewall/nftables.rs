@@ -394,16 +394,20 @@ pub(super) fn is_remembered_port(set: &str) -> Vec<u8> {
 }
 
 /// Loads an address and two ports of a UDP packet into adjacent registers.
-fn load_flow(is_ipv6: bool, [ipv4, ipv6]: Address, [one, other]: [Field; 2]) -> Vec<u8> {
+fn load_flow(
+    is_ipv6: bool,
+    [ipv4, ipv6]: Address,
+    [first_port, second_port]: [Field; 2],
+) -> Vec<u8> {
     let (family, address, words) = if is_ipv6 { (IPV6, ipv6, 4) } else { (IPV4, ipv4, 1) };
-    let port = FIRST_WORD + words;
+    let port_register = FIRST_WORD + words;
     // Match the protocol too, because `nft list` needs it to print the fields as UDP ports.
     [
         is(NFPROTO, &[family]),
         is(L4PROTO, &[libc::IPPROTO_UDP as u8]),
         load_into(FIRST_WORD, address),
-        load_into(port, one),
-        load_into(port + 1, other),
+        load_into(port_register, first_port),
+        load_into(port_register + 1, second_port),
     ]
     .concat()
 }
@@ -438,8 +442,8 @@ fn and(mask: &[u8]) -> Vec<u8> {
     expression("bitwise", &[&register, &register, &length, &list(&[mask]), &list(&[&zeros])])
 }
 
-fn cmp(how: i32, value: &[u8]) -> Vec<u8> {
-    expression("cmp", &[&number(REGISTER), &number(how), &list(&[value])])
+fn cmp(operator: i32, value: &[u8]) -> Vec<u8> {
+    expression("cmp", &[&number(REGISTER), &number(operator), &list(&[value])])
 }
 
 fn expression(name: &str, values: &[&[u8]]) -> Vec<u8> {
@@ -449,7 +453,7 @@ fn expression(name: &str, values: &[&[u8]]) -> Vec<u8> {
 /// Encodes values as netlink attributes numbered from 1. An empty value skips its number.
 fn list(values: &[&[u8]]) -> Vec<u8> {
     let numbered = (1..).zip(values).filter(|(_, value)| !value.is_empty());
-    numbered.flat_map(|(place, value)| attribute(place, value)).collect()
+    numbered.flat_map(|(kind, value)| attribute(kind, value)).collect()
 }
 
 /// Returns a number in the byte order of nftables.

@@ -64,8 +64,8 @@ impl Policy {
     }
 
     fn is_ipv6(&self) -> bool {
-        let family = (libc::AF_INET6 as u16).to_ne_bytes();
-        bytes_at(&self.selector, FAMILY).is_ok_and(|its| its == family)
+        let ipv6 = (libc::AF_INET6 as u16).to_ne_bytes();
+        bytes_at(&self.selector, FAMILY).is_ok_and(|family| family == ipv6)
     }
 
     fn add(&self, kernel: &Netlink) -> io::Result<()> {
@@ -121,12 +121,12 @@ fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
     let kernel = Netlink::ipsec()?;
     let all = kernel.request(&message(XFRM_MSG_GETPOLICY, libc::NLM_F_DUMP, &[&[0; 64]]))?;
     let all = all.iter().map(|policy| Policy::read(policy)).collect::<io::Result<Vec<_>>>()?;
-    let (ours, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.is_of(group));
+    let (ours, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|policy| policy.is_of(group));
     if !others.iter().any(Policy::is_ipv6) {
         wanted.clear();
     }
-    wanted.iter().filter(|it| !ours.contains(it)).try_for_each(|new| new.add(&kernel))?;
-    ours.iter().filter(|it| !wanted.contains(it)).try_for_each(|old| old.delete(&kernel))
+    wanted.iter().filter(|policy| !ours.contains(policy)).try_for_each(|new| new.add(&kernel))?;
+    ours.iter().filter(|policy| !wanted.contains(policy)).try_for_each(|old| old.delete(&kernel))
 }
 
 /// Returns true if the kernel's XFRM module is loaded. This reads /proc, because opening an XFRM

@@ -123,8 +123,8 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
 /// The kernel's error.
 pub fn remove(kernel: &Netlink, interface: Option<&str>) -> io::Result<()> {
     for family in [libc::AF_INET as u8, libc::AF_INET6 as u8] {
-        for rule in rules(kernel, family)?.unwrap_or_default().iter().filter(|it| it.is_hushwires())
-        {
+        let rules = rules(kernel, family)?.unwrap_or_default();
+        for rule in rules.iter().filter(|rule| rule.is_hushwires()) {
             let is_meant = match interface {
                 Some(interface) => rule.table() == Some(table(interface)),
                 None => !has_routes(kernel, rule.table().unwrap_or_default())?,
