@@ -98,7 +98,7 @@ impl Bulk {
 
     fn bytes_of_flow(&self, headers: &Headers) -> usize {
         let waiting = self.waiting.iter().map(|(_, packet)| packet.headers);
-        waiting.filter(|it| it.may_share_flow(headers)).map(|it| it.length).sum()
+        waiting.filter(|queued| queued.may_share_flow(headers)).map(|queued| queued.length).sum()
     }
 }
 

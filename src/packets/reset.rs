@@ -8,6 +8,6 @@ use crate::net::tcp::{SYN, Segment};
 
 /// Returns the RST for a packet, if that is a SYN.
 pub(super) fn of(packet: &[u8]) -> Option<Vec<u8>> {
-    let syn = Segment::of(&Headers::of(packet)?, packet).filter(|it| it.flags == SYN)?;
+    let syn = Segment::of(&Headers::of(packet)?, packet).filter(|segment| segment.flags == SYN)?;
     syn.reset().to_packet()
 }
