@@ -32,7 +32,7 @@ impl Segment {
     pub fn of(headers: &Headers, packet: &[u8]) -> Option<Self> {
         let (source, destination) = headers.ports.filter(|_| headers.protocol == TCP)?;
         let segment = packet.get(headers.transport..)?;
-        let number = |at| segment.get(at..)?.first_chunk().map(|it| u32::from_be_bytes(*it));
+        let number = |at| segment.get(at..)?.first_chunk().map(|bytes| u32::from_be_bytes(*bytes));
         Some(Self {
             from: SocketAddr::new(headers.source, source),
             to: SocketAddr::new(headers.destination, destination),

@@ -170,7 +170,8 @@ impl Group {
                 && pair.is_alike::<5>(transport + 8)
                 && pair.is_alike::<2>(transport + 14)
                 && pair.is_alike::<2>(transport + 18)
-                && (5..(payload - transport) / 4).all(|it| pair.is_alike::<4>(transport + 4 * it));
+                && (5..(payload - transport) / 4)
+                    .all(|word| pair.is_alike::<4>(transport + 4 * word));
         self.is_open
             && self.packets < MAX_PACKETS
             && length <= self.size
