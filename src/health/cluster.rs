@@ -77,14 +77,14 @@ impl Cluster {
     /// it up.
     pub(crate) fn is_settled(&self) -> bool {
         let is_up = |view: &PeerReport| view.down_for.is_none();
-        let is_changing = |one: &Machine, other: &Machine| {
-            let views = one.view_of(other).zip(other.view_of(one));
-            one.is_connecting_to(other)
+        let is_changing = |machine: &Machine, peer: &Machine| {
+            let views = machine.view_of(peer).zip(peer.view_of(machine));
+            machine.is_connecting_to(peer)
                 || views.is_some_and(|(here, there)| is_up(here) != is_up(there))
         };
 
         let machines = &self.machines;
-        !machines.iter().any(|one| machines.iter().any(|other| is_changing(one, other)))
+        !machines.iter().any(|machine| machines.iter().any(|peer| is_changing(machine, peer)))
     }
 }
 

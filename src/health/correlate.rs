@@ -41,7 +41,7 @@ impl Diagnosis {
 
     /// Returns true if this keeps gossip from passing between two machines.
     pub fn is_between(&self, one: usize, other: usize) -> bool {
-        let affects = |it: usize| self.at.contains(&it) || self.others.contains(&it);
+        let affects = |index: usize| self.at.contains(&index) || self.others.contains(&index);
         match self.at[..] {
             [at] if self.others.is_empty() => at == one || at == other,
             [at] => (at == one || at == other) && affects(one) && affects(other),
@@ -60,7 +60,8 @@ impl Diagnosis {
 
     fn render(&self, cluster: &Cluster, text: fn(Cause, Context<'_>) -> String) -> String {
         let machines = self.at.iter().chain(&self.others);
-        let mut names = machines.filter_map(|it| cluster.machines.get(*it)).map(Machine::label);
+        let mut names =
+            machines.filter_map(|index| cluster.machines.get(*index)).map(Machine::label);
         let machine = names.next().unwrap_or_default();
         let peer = &names.collect::<Vec<_>>().join(" and ");
         text(self.kind, Context { machine, peer, detail: self.detail.as_deref().unwrap_or("") })
@@ -106,7 +107,8 @@ pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
 /// Adds a diagnosis, or merges it into an existing diagnosis with the same cause and the same
 /// machines to fix.
 pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
-    let Some(same) = all.iter_mut().find(|it| it.kind == new.kind && it.at == new.at) else {
+    let Some(same) = all.iter_mut().find(|known| known.kind == new.kind && known.at == new.at)
+    else {
         all.push(new);
         return;
     };
@@ -131,8 +133,9 @@ pub(crate) fn witness<'a>(
         senders.all(|sender| receiver.hears(sender) == Some(true))
     };
 
-    let candidates = (0..machines.len()).filter(|at| !senders.contains(at) && *at != except);
-    candidates.filter_map(|at| machines.get(at)).find(|machine| receives(machine))
+    let candidates =
+        (0..machines.len()).filter(|index| !senders.contains(index) && *index != except);
+    candidates.filter_map(|index| machines.get(index)).find(|machine| receives(machine))
 }
 
 /// Returns the cause of the highest rank that either end of a tunnel has observed, other than
@@ -170,7 +173,7 @@ fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diag
             return None;
         }
         Cause::NoEndpoint | Cause::PresharedKey => Diagnosis::mutual(cause, at, other),
-        Cause::DisallowedSource if hashes.is_some_and(|(one, other)| one != other) => {
+        Cause::DisallowedSource if hashes.is_some_and(|(hash, other_hash)| hash != other_hash) => {
             let evidence = observation.message(here.label(), there.label());
             different_file(cluster, at, other).with_detail(Some(&evidence))
         }
@@ -255,7 +258,8 @@ fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diag
 /// is taken as wrong.
 fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
     let hash = |index| config_hash(cluster, index);
-    let count = |index| (0..cluster.machines.len()).filter(|it| hash(*it) == hash(index)).count();
+    let count =
+        |index| (0..cluster.machines.len()).filter(|machine| hash(*machine) == hash(index)).count();
     let wrong = |at, other| Diagnosis::new(Cause::DifferentFile, &[at]).affecting(other);
 
     match count(one).cmp(&count(other)) {
@@ -274,16 +278,18 @@ fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
 /// The diagnoses of those pairs are replaced by one for that machine, beginning with the machine
 /// that is in the most pairs.
 fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
-    let involves =
-        |it: &Diagnosis, index| it.kind == cause && it.at.len() == 2 && it.at.contains(&index);
+    let involves = |diagnosis: &Diagnosis, index| {
+        diagnosis.kind == cause && diagnosis.at.len() == 2 && diagnosis.at.contains(&index)
+    };
 
     loop {
-        let count = |index: &usize| all.iter().filter(|it| involves(it, *index)).count();
-        let outlier = (0..machines).rev().max_by_key(count).filter(|it| count(it) > 1);
+        let count =
+            |index: &usize| all.iter().filter(|diagnosis| involves(diagnosis, *index)).count();
+        let outlier = (0..machines).rev().max_by_key(count).filter(|index| count(index) > 1);
         let Some(outlier) = outlier else { return };
 
-        let pairs = all.extract_if(.., |it| involves(it, outlier));
-        let others = pairs.flat_map(|it| it.at).filter(|it| *it != outlier).collect();
+        let pairs = all.extract_if(.., |diagnosis| involves(diagnosis, outlier));
+        let others = pairs.flat_map(|pair| pair.at).filter(|index| *index != outlier).collect();
         merge(all, Diagnosis { others, ..Diagnosis::new(cause, &[outlier]) });
     }
 }

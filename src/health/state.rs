@@ -71,8 +71,9 @@ impl DaemonState {
         // If the peer's host name did not resolve, say so instead of calling the peer silent:
         // nothing was sent that it could have answered.
         if peer.endpoint.is_none()
-            && symptom.is_some_and(|it| it.cause == Cause::Silent)
-            && let Some(name) = peer.udp_endpoints().find(|it| it.parse::<SocketAddr>().is_err())
+            && symptom.is_some_and(|symptom| symptom.cause == Cause::Silent)
+            && let Some(name) =
+                peer.udp_endpoints().find(|endpoint| endpoint.parse::<SocketAddr>().is_err())
         {
             return format!("{}: cannot resolve {name}", peer.describe_with(self.time, None));
         }

@@ -211,8 +211,9 @@ impl PeerStatus {
             [] => self.configured_endpoint.as_slice(),
             all => all,
         };
-        let is_udp =
-            |text: &&str| text.parse().is_ok_and(|it: PeerEndpoint| it.protocol == Protocol::Udp);
+        let is_udp = |text: &&str| {
+            text.parse().is_ok_and(|endpoint: PeerEndpoint| endpoint.protocol == Protocol::Udp)
+        };
         all.iter().map(String::as_str).filter(is_udp)
     }
 

@@ -68,7 +68,7 @@ impl Entry {
     pub(super) fn with(&self, outage: &Outage) -> Option<Self> {
         let mut outages = self.outages();
         let is_exact_and_earlier =
-            |other: &Outage| other.times == 1 && other.to.is_some_and(|to| to <= outage.from);
+            |stored: &Outage| stored.times == 1 && stored.to.is_some_and(|to| to <= outage.from);
         if !outages.iter().all(is_exact_and_earlier) {
             return None;
         }

@@ -482,7 +482,8 @@ impl Entries {
 
         let entries = self.entries.iter().filter(|entry| entry.summary.overlaps(from, to));
         // Skip outages of zero length, which the correction after a step of the clock can leave.
-        let is_wanted = |it: &Outage| it.overlaps(from, to) && it.to != Some(it.from);
+        let is_wanted =
+            |outage: &Outage| outage.overlaps(from, to) && outage.to != Some(outage.from);
         let mut outages: Vec<_> = entries.flat_map(Entry::outages).filter(is_wanted).collect();
         outages.sort_by_key(|outage| outage.from);
         Some(Record { since: self.since, outages, more: 0 })

@@ -112,7 +112,7 @@ impl OutageReport {
                 series.from >= window.from || has_ended
             });
         outages.extend(claims.into_iter().map(Claim::into_outage));
-        outages.sort_by(|one, other| (one.from, &one.machines).cmp(&(other.from, &other.machines)));
+        outages.sort_by(|a, b| (a.from, &a.machines).cmp(&(b.from, &b.machines)));
 
         let covered_from = logs.covered_from().filter(|from| *from <= window.to);
         let mut report = Self {
@@ -333,8 +333,9 @@ impl Logs<'_> {
         for log in self.logs {
             for outage in outages(log).filter(|outage| outage.times > 1) {
                 let claim = self.claim(log, outage);
-                let is_same = |other: &ReportedOutage| {
-                    other.machines == claim.machines && other.from.abs_diff(outage.from) <= MAX_SKEW
+                let is_same = |series: &ReportedOutage| {
+                    series.machines == claim.machines
+                        && series.from.abs_diff(outage.from) <= MAX_SKEW
                 };
                 if outage.overlaps(window.from, window.to) && !found.iter().any(is_same) {
                     found.push(ReportedOutage {
@@ -412,16 +413,16 @@ fn mutual_silences(claims: &[Claim]) -> Vec<Claim> {
     let silences = || claims.iter().filter(|claim| claim.cause == Some(Cause::Silent));
 
     let mut mutual = Vec::new();
-    for one in silences() {
-        let [first, second] = &one.machines[..] else { continue };
+    for silence in silences() {
+        let [first, second] = &silence.machines[..] else { continue };
         // The two ends have different messages. Comparing the messages therefore pairs only claims
         // of opposite ends, and visits each pair once.
-        for other in silences().filter(|other| one.message < other.message) {
-            let span = intersect(&one.span, &other.span);
+        for opposite in silences().filter(|claim| silence.message < claim.message) {
+            let span = intersect(&silence.span, &opposite.span);
             if !span.is_empty() {
                 let cause = Cause::BothDirections;
                 let message = cause.message(Context::between(first, second));
-                mutual.push(Claim { span, cause: Some(cause), message, ..one.clone() });
+                mutual.push(Claim { span, cause: Some(cause), message, ..silence.clone() });
             }
         }
     }
@@ -451,8 +452,9 @@ fn coalesce(mut claims: Vec<Claim>) -> Vec<Claim> {
 fn subtract(span: Range<u64>, others: &[Range<u64>]) -> Vec<Range<u64>> {
     let mut parts = vec![span];
     for other in others {
-        let split =
-            |it: Range<u64>| [it.start..it.end.min(other.start), it.start.max(other.end)..it.end];
+        let split = |part: Range<u64>| {
+            [part.start..part.end.min(other.start), part.start.max(other.end)..part.end]
+        };
         parts = parts.into_iter().flat_map(split).filter(|part| !part.is_empty()).collect();
     }
     parts.retain(|part| !part.is_empty());
