@@ -31,7 +31,9 @@ pub fn interface_state(tun: &Tun) -> io::Result<Option<InterfaceState>> {
     let read = |here| {
         let kernel = Netlink::route()?;
         let interface = Interface::read(&kernel, &tun.present_name()?)?;
-        let (mtu, up, addresses) = (interface.mtu(), interface.is_up(), interface.addresses());
+        let mtu = interface.mtu();
+        let up = interface.is_up();
+        let addresses = interface.addresses();
         Ok(Some(InterfaceState { name: interface.name, mtu, up, addresses, here }))
     };
     match tun.namespace().map(Namespace::from) {

@@ -9,7 +9,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use crate::config::network::is_specific;
-use crate::overlay::{group, interface};
+use crate::overlay::group;
+use crate::overlay::interface::{self, Link};
 use crate::sys::kernel_structs::{IfInfoMsg, RtMsg};
 use crate::sys::netlink::{
     Netlink, attribute, bytes_at, message, number, octets, parse_text, put_at, value,
@@ -30,9 +31,9 @@ pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, S
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     interface::all(&kernel)
         .into_iter()
-        .filter(|(name, group, _)| !is_own(name, *group))
-        .flat_map(|(name, _, addresses)| {
-            addresses.into_iter().map(move |address| (address.addr(), name.clone()))
+        .filter(|(link, _)| !is_own(&link.name, link.group))
+        .flat_map(|(link, addresses)| {
+            addresses.into_iter().map(move |address| (address.addr(), link.name.clone()))
         })
         .collect()
 }
@@ -47,8 +48,8 @@ pub(crate) fn addresses_of_others_in(
     let is_wanted =
         |address: &IpNet| networks.iter().any(|network| network.contains(&address.addr()));
     interface::with_address(&kernel, libc::IFF_UP, is_wanted)
-        .filter(|(name, group, _)| !is_own(name, *group))
-        .map(|(name, _, address)| (address.addr(), name))
+        .filter(|(link, _)| !is_own(&link.name, link.group))
+        .map(|(link, address)| (address.addr(), link.name))
         .collect()
 }
 
@@ -67,7 +68,7 @@ pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
         network.contains(&address.addr()) || is_specific(&around) && around.contains(network)
     };
     let mut owners = interface::with_address(&kernel, libc::IFF_UP, overlaps);
-    owners.find(|(_, its, _)| !is_in(*its, overlay)).map(|(name, _, address)| (address, name))
+    owners.find(|(link, _)| !is_in(link.group, overlay)).map(|(link, address)| (address, link.name))
 }
 
 /// Returns true if an interface other than the overlay's has a carrier and an address that is not
@@ -79,7 +80,7 @@ pub fn have_network(overlay: &[String]) -> bool {
         IpAddr::V6(ip) => !ip.is_unicast_link_local(),
     };
     let mut running = interface::with_address(&kernel, libc::IFF_UP | libc::IFF_RUNNING, is_given);
-    running.any(|(_, its, _)| !is_in(its, overlay))
+    running.any(|(link, _)| !is_in(link.group, overlay))
 }
 
 /// Returns true if an address has a specific route, other than the overlay or a default route.
@@ -93,7 +94,7 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
         }
         // `egress` is `None` for a multipath route, which then counts as another interface's route.
         let egress = egress_interface(&kernel, &route);
-        Ok::<_, io::Error>(!egress.is_some_and(|(_, its_group)| is_in(its_group, overlay)))
+        Ok::<_, io::Error>(!egress.is_some_and(|link| is_in(link.group, overlay)))
     };
     // Without any route, the kernel returns an error.
     find().unwrap_or(false)
@@ -105,7 +106,7 @@ pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
         let kernel = Netlink::route().ok()?;
         egress_interface(&kernel, &route_to(&kernel, address, 0).ok()?)
     };
-    find().is_some_and(|(_, its_group)| is_hushwires(overlay, its_group))
+    find().is_some_and(|link| is_hushwires(overlay, link.group))
 }
 
 /// Returns the addresses that are not routed through the overlay, each with the name of the
@@ -118,8 +119,8 @@ pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<
         if route.get(offset_of!(RtMsg, kind)) == Some(&libc::RTN_LOCAL) {
             return None;
         }
-        let (name, its_group) = egress_interface(&kernel, &route)?;
-        (!is_hushwires(overlay, its_group)).then_some((address, name))
+        let link = egress_interface(&kernel, &route)?;
+        (!is_hushwires(overlay, link.group)).then_some((address, link.name))
     };
     addresses.filter_map(find).collect()
 }
@@ -137,7 +138,7 @@ fn route_to(kernel: &Netlink, address: IpAddr, flags: u32) -> io::Result<Vec<u8>
 }
 
 /// Returns the name and group of a route's interface.
-fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
+fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<Link> {
     let index = number(route.get(size_of::<RtMsg>()..)?, libc::RTA_OIF)?;
     let mut header = [0; size_of::<IfInfoMsg>()];
     put_at(&mut header, offset_of!(IfInfoMsg, index), &index.to_ne_bytes());
@@ -146,7 +147,7 @@ fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<(String, u32)> {
     let link = kernel.request(&message(libc::RTM_GETLINK, 0, &[&header])).ok()?.concat();
     let attributes = link.get(size_of::<IfInfoMsg>()..)?;
     let name = parse_text(value(attributes, libc::IFLA_IFNAME)?);
-    Some((name, number(attributes, libc::IFLA_GROUP)?))
+    Some(Link { name, group: number(attributes, libc::IFLA_GROUP)? })
 }
 
 /// Returns true if `its_group` is the interface group of one of these overlay interfaces.

@@ -336,7 +336,8 @@ impl<'k> Interface<'k> {
         let of_table = attribute(libc::RTA_TABLE, &table.to_ne_bytes());
         let list = message(libc::RTM_GETROUTE, libc::NLM_F_DUMP, &[&header, &through, &of_table]);
         let read = |route: &Vec<u8>| {
-            let (header, attributes): ([u8; 8], _) = (bytes_at(route, 0).ok()?, route.get(12..)?);
+            let header: [u8; 8] = bytes_at(route, 0).ok()?;
+            let attributes = route.get(12..)?;
             let [_, _, _, _, _, protocol, _, _] = header;
             (protocol != libc::RTPROT_KERNEL).then(|| Route {
                 header,
@@ -414,7 +415,8 @@ fn route(network: &IpNet, table: u32) -> Route {
         IpNet::V4(_) => (libc::RT_SCOPE_LINK, 0),
         IpNet::V6(_) => (libc::RT_SCOPE_UNIVERSE, 1),
     };
-    let (family, length) = (family(network.addr()), network.prefix_len());
+    let family = family(network.addr());
+    let length = network.prefix_len();
     let short = u8::try_from(table).unwrap_or(libc::RT_TABLE_COMPAT);
     let header = [family, length, 0, 0, short, libc::RTPROT_STATIC, scope, libc::RTN_UNICAST];
     Route { header, table, network: octets(network.network()), metric, nexthop: None }
@@ -449,24 +451,28 @@ fn is_without_ipv6(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EACCES | libc::EOPNOTSUPP | libc::EAFNOSUPPORT))
 }
 
-/// Returns name, group and addresses of all interfaces that are up, except loopback and dummy
-/// interfaces.
-pub fn all(kernel: &Netlink) -> Vec<(String, u32, Vec<IpNet>)> {
+/// The name and the group of an interface.
+pub(super) struct Link {
+    pub(super) name: String,
+    pub(super) group: u32,
+}
+
+/// Returns all interfaces that are up, with their addresses. Omits loopback and dummy interfaces.
+pub(super) fn all(kernel: &Netlink) -> Vec<(Link, Vec<IpNet>)> {
     let mut by_interface = HashMap::<_, Vec<_>>::new();
     for (index, address) in addresses(kernel, [0; 4]).unwrap_or_default() {
         by_interface.entry(index).or_default().push(address.net);
     }
-    let read = |link: Vec<u8>| {
-        let (name, group) = describe(&link, libc::IFF_UP)?;
-        let addresses = by_interface.remove(&bytes_at(&link, 4).ok()?).unwrap_or_default();
-        Some((name, group, addresses))
+    let read = |response: Vec<u8>| {
+        let link = describe(&response, libc::IFF_UP)?;
+        let addresses = by_interface.remove(&bytes_at(&response, 4).ok()?).unwrap_or_default();
+        Some((link, addresses))
     };
     let links = kernel.request(&link_request(libc::NLM_F_DUMP, [0; 4]));
     links.unwrap_or_default().into_iter().filter_map(read).collect()
 }
 
-/// Returns the wanted addresses of interfaces that have all `flags`, each with the interface's name
-/// and group.
+/// Returns each wanted address with its interface, if that interface has all `flags`.
 ///
 /// Unlike [`all`], this requests only the interfaces that it returns: a container host has
 /// hundreds, at 1.5 KB each.
@@ -474,13 +480,12 @@ pub(super) fn with_address(
     kernel: &Netlink,
     flags: i32,
     is_wanted: impl Fn(&IpNet) -> bool,
-) -> impl Iterator<Item = (String, u32, IpNet)> {
+) -> impl Iterator<Item = (Link, IpNet)> {
     let addresses = addresses(kernel, [0; 4]).unwrap_or_default().into_iter();
     addresses.filter(move |(_, address)| is_wanted(&address.net)).filter_map(
         move |(index, address)| {
-            let link = kernel.request(&link_request(0, index)).ok()?.concat();
-            let (name, group) = describe(&link, flags)?;
-            Some((name, group, address.net))
+            let response = kernel.request(&link_request(0, index)).ok()?.concat();
+            Some((describe(&response, flags)?, address.net))
         },
     )
 }
@@ -492,7 +497,7 @@ fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
 
 /// Returns name and group of an interface that has all `wanted` flags, and is neither loopback nor
 /// a dummy.
-fn describe(link: &[u8], wanted: i32) -> Option<(String, u32)> {
+fn describe(link: &[u8], wanted: i32) -> Option<Link> {
     let attributes = link.get(16..)?;
     let flags = i32::from_ne_bytes(bytes_at(link, 8).ok()?);
     let kind =
@@ -502,5 +507,5 @@ fn describe(link: &[u8], wanted: i32) -> Option<(String, u32)> {
     }
     let name = String::from_utf8_lossy(value(attributes, libc::IFLA_IFNAME)?);
     let group = number(attributes, libc::IFLA_GROUP).unwrap_or_default();
-    Some((name.trim_end_matches('\0').to_owned(), group))
+    Some(Link { name: name.trim_end_matches('\0').to_owned(), group })
 }

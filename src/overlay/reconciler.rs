@@ -71,7 +71,8 @@ impl Reconciler {
             self.renew_firewalls();
         }
         self.is_settled = false;
-        (self.overlay, self.place) = (overlay, place);
+        self.overlay = overlay;
+        self.place = place;
     }
 
     /// Declares the additional prefixes that are blocked outside the tunnel.

@@ -107,7 +107,8 @@ impl Firewall {
 
         self.generation = Some(generation);
         if !is_intact {
-            let (name, present) = (self.table.clone(), present());
+            let name = self.table.clone();
+            let present = present();
             let confined = self.confined.clone();
             self.install(kernel, |features| {
                 table(&name, overlay, &present, confined.as_ref(), features)
@@ -139,7 +140,8 @@ impl Firewall {
             // Keep the listing as the reference only if ours was the sole transaction. Otherwise it
             // may already include another program's change.
             if generation == before.wrapping_add(1) {
-                (self.installed, self.generation) = (Some(listing?), Some(generation));
+                self.installed = Some(listing?);
+                self.generation = Some(generation);
                 break;
             }
         }

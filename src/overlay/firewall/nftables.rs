@@ -145,7 +145,8 @@ impl Table {
     /// Adds a chain for the next rules, at a hook.
     pub(super) fn base_chain(&mut self, name: &str, hook: i32, priority: i32) {
         self.chain = text(name);
-        let (hook, policy) = (list(&[&number(hook), &number(priority)]), number(libc::NF_ACCEPT));
+        let hook = list(&[&number(hook), &number(priority)]);
+        let policy = number(libc::NF_ACCEPT);
         self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name), &hook, &policy, &[], b"filter\0"]);
     }
 
@@ -155,7 +156,8 @@ impl Table {
         let verdict =
             expression("immediate", &[&number(libc::NFT_REG_VERDICT), &list(&[&[], &verdict])]);
 
-        let (chain, expressions) = (self.chain.clone(), expressions.concat());
+        let chain = self.chain.clone();
+        let expressions = expressions.concat();
         self.add(libc::NFT_MSG_NEWRULE, &[&chain, &[], &[expressions, verdict].concat()]);
     }
 
@@ -207,9 +209,11 @@ impl Table {
     /// Adds a set. Returns the expression that looks up the loaded value in it.
     fn set(&mut self, kind: i32, width: usize, elements: &[Vec<u8>]) -> Vec<u8> {
         // The kernel chooses the name.
-        let (name, id) = (b"__set%d\0", self.next_set_id());
+        let name = b"__set%d\0";
+        let id = self.next_set_id();
         let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
-        let (kind, width) = (number(kind), number(width as i32));
+        let kind = number(kind);
+        let width = number(width as i32);
         // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage
         // collector.
         let size = list(&[&number(elements.len() as i32)]);
@@ -236,7 +240,8 @@ impl Table {
             // concatenation with 6 bits for each part.
             let (address, width) = if is_ipv6 { (TYPE_IPV6, 16) } else { (TYPE_IPV4, 4) };
             let kind = number(address << 12 | TYPE_PORT << 6 | TYPE_PORT);
-            let (width, id) = (number(width + 8), self.next_set_id());
+            let width = number(width + 8);
+            let id = self.next_set_id();
             let size = list(&[&number(MAX_SET_SIZE)]);
             let time = (time.as_millis() as u64).to_be_bytes();
 
@@ -249,7 +254,8 @@ impl Table {
     /// Adds a set for [`remember_port`].
     pub(super) fn port_memory(&mut self, name: &str) {
         let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
-        let (size, id) = (list(&[&number(MAX_SET_SIZE)]), self.next_set_id());
+        let size = list(&[&number(MAX_SET_SIZE)]);
+        let id = self.next_set_id();
         let values: [&[u8]; 9] =
             [&text(name), &flags, &number(TYPE_PORT), &number(2), &[], &[], &[], &size, &id];
         self.add(libc::NFT_MSG_NEWSET, &values);
@@ -322,7 +328,8 @@ pub fn is_between(field: Field, first: &[u8], last: &[u8]) -> Vec<u8> {
     if first == last {
         return is(field, first);
     }
-    let (equal, first, last) = (number(libc::NFT_RANGE_EQ), list(&[first]), list(&[last]));
+    let equal = number(libc::NFT_RANGE_EQ);
+    let (first, last) = (list(&[first]), list(&[last]));
     [load(field), expression("range", &[&number(REGISTER), &equal, &first, &last])].concat()
 }
 
@@ -368,7 +375,8 @@ pub fn is_later_fragment() -> Vec<u8> {
 /// Returns the expressions that add a UDP packet's address and ports to a set. They match unless
 /// the set is full.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
-    let (set, update) = (text(&of_family(set, is_ipv6)), number(libc::NFT_DYNSET_OP_UPDATE));
+    let set = text(&of_family(set, is_ipv6));
+    let update = number(libc::NFT_DYNSET_OP_UPDATE);
     let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), update].concat()
 }
@@ -382,8 +390,8 @@ pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 
 /// Returns the expressions that keep a packet's destination port in a set for this long, from now
 /// on.
 pub(super) fn remember_port(set: &str, time: Duration) -> Vec<u8> {
-    let (update, time) =
-        (number(libc::NFT_DYNSET_OP_UPDATE), (time.as_millis() as u64).to_be_bytes());
+    let update = number(libc::NFT_DYNSET_OP_UPDATE);
+    let time = (time.as_millis() as u64).to_be_bytes();
     let values: [&[u8]; 6] = [&text(set), &[], &update, &number(REGISTER), &[], &time];
     [load(DPORT), expression("dynset", &values)].concat()
 }
@@ -437,8 +445,9 @@ fn load_into(register: i32, (name, numbers): (&str, &[i32])) -> Vec<u8> {
 }
 
 fn and(mask: &[u8]) -> Vec<u8> {
-    let (register, length, zeros) =
-        (number(REGISTER), number(mask.len() as i32), vec![0; mask.len()]);
+    let register = number(REGISTER);
+    let length = number(mask.len() as i32);
+    let zeros = vec![0; mask.len()];
     expression("bitwise", &[&register, &register, &length, &list(&[mask]), &list(&[&zeros])])
 }
 

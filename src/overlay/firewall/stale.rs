@@ -49,7 +49,7 @@ fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> 
     }
 
     let others = interface::all(&Netlink::route()?);
-    Ok(!others.iter().any(|(_, group, _)| is_hushwires(&name, *group)))
+    Ok(!others.iter().any(|(link, _)| is_hushwires(&name, link.group)))
 }
 
 /// Returns true if the kernel's listing of a rule or set contains one of these IPv4 or IPv6

@@ -42,10 +42,12 @@ struct Policy {
 
 impl Policy {
     fn new(address: IpAddr, direction: u8, group: u32) -> Self {
-        let (address, any) = (octets(address), vec![0; 16]);
+        let address = octets(address);
+        let any = vec![0; 16];
         let (to, from, lengths) =
             if direction == IN { (address, any, [128, 0]) } else { (any, address, [0, 128]) };
-        let (ports, protocol_and_interface) = ([0; 8], [0; 8]);
+        let ports = [0; 8];
+        let protocol_and_interface = [0; 8];
         let family = (libc::AF_INET6 as u16).to_ne_bytes();
         let parts: [&[u8]; 7] =
             [&to, &from, &ports, &family, &lengths, &protocol_and_interface, &group.to_ne_bytes()];
@@ -71,7 +73,9 @@ impl Policy {
     fn add(&self, kernel: &Netlink) -> io::Result<()> {
         // The policy has no byte, packet or time limits, priority 0 (the highest), and action 0
         // (allow).
-        let (limits, times_and_use, priority_and_index) = ([0xff; 32], [0; 64], [0; 8]);
+        let limits = [0xff; 32];
+        let times_and_use = [0; 64];
+        let priority_and_index = [0; 8];
         let end = [self.direction, 0, 0, 0, 0, 0, 0, 0];
         let parts: [&[u8]; 5] =
             [&self.selector, &limits, &times_and_use, &priority_and_index, &end];
@@ -79,7 +83,8 @@ impl Policy {
     }
 
     fn delete(&self, kernel: &Netlink) -> io::Result<()> {
-        let (index, end) = ([0; 4], [self.direction, 0, 0, 0]);
+        let index = [0; 4];
+        let end = [self.direction, 0, 0, 0];
         let parts: [&[u8]; 3] = [&self.selector, &index, &end];
         kernel.request(&message(XFRM_MSG_DELPOLICY, 0, &parts)).map(|_| ())
     }
