@@ -436,7 +436,8 @@ impl PacketLoop {
                 Ok(Sent::WithoutSource) => self.device.source_gone(peer),
                 Err(error) => {
                     trace!(%error, to = %transmit.to.address, "datagrams not sent");
-                    let (datagrams, bytes) = (transmit.datagrams().len(), transmit.contents.len());
+                    let datagrams = transmit.datagrams().len();
+                    let bytes = transmit.contents.len();
                     self.device.send_failed(now, peer, datagrams, bytes);
                     if is_no_route(&error) {
                         self.device.no_route(peer);

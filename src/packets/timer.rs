@@ -24,8 +24,14 @@ pub(super) const QUIET_SLACK: Duration = Duration::from_millis(2);
 pub(super) struct Timer {
     fd: OwnedFd,
     until: Option<Instant>,
-    /// When the current window began, and its rounds so far.
-    window: Option<(Instant, u32)>,
+    window: Option<Window>,
+}
+
+/// The current [`QUIET_WINDOW`], and the number of rounds that the loop has run in it.
+#[derive(Clone, Copy)]
+struct Window {
+    start: Instant,
+    rounds: u32,
 }
 
 impl Timer {
@@ -36,14 +42,14 @@ impl Timer {
 
     /// Counts a round of the loop.
     pub(super) fn count_round(&mut self, now: Instant) {
-        self.window.take_if(|(began, _)| now >= *began + QUIET_WINDOW);
-        self.window.get_or_insert((now, 0)).1 += 1;
+        self.window.take_if(|window| now >= window.start + QUIET_WINDOW);
+        self.window.get_or_insert(Window { start: now, rounds: 0 }).rounds += 1;
     }
 
     /// Returns true if the loop sleeps most of the time, so that wakeups and system calls are its
     /// main cost.
     pub(super) fn is_quiet(&self) -> bool {
-        self.window.is_none_or(|(_, rounds)| rounds <= QUIET_ROUNDS)
+        self.window.is_none_or(|window| window.rounds <= QUIET_ROUNDS)
     }
 
     /// Arranges for the loop to wake up at `until`, and returns the timeout to pass to epoll.

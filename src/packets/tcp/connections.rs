@@ -59,8 +59,15 @@ struct Connection {
 
 impl Connections {
     pub(in crate::packets) fn new(epoll: Arc<OwnedFd>) -> Self {
-        let (open, deadlines, until_closed, until_needed) = Default::default();
-        Self { epoll, last: 0, open, deadlines, until_closed, until_needed, checked: None }
+        Self {
+            epoll,
+            last: 0,
+            open: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            until_closed: Vec::new(),
+            until_needed: Vec::new(),
+            checked: None,
+        }
     }
 
     /// Returns a new identifier for a connection.
@@ -80,7 +87,8 @@ impl Connections {
         (stream, endpoint): (Stream, Endpoint),
         socket: TcpStream,
     ) -> oneshot::Receiver<bool> {
-        let (framed, (end, ended)) = (Framed::new(socket), oneshot::channel());
+        let framed = Framed::new(socket);
+        let (end, ended) = oneshot::channel();
         if let Err(error) = epoll::add(&*self.epoll, &framed, number(stream), EventFlags::IN) {
             debug!(%error, "cannot wait for a TCP connection");
             return ended;

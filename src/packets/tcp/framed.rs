@@ -33,8 +33,8 @@ const MAX_QUEUED: usize = 2 * BUSY_THRESHOLD + MAX_RESENT;
 
 pub(super) struct Framed {
     socket: TcpStream,
-    /// Runs of frames that the socket has not taken yet, each with its number of datagrams.
-    unsent: VecDeque<(Vec<u8>, usize)>,
+    /// The frames that have not been written to the socket yet.
+    unsent: VecDeque<Batch>,
     /// The total number of datagrams in `unsent`.
     queued: usize,
     /// The beginning of the next frame from the peer.
@@ -43,10 +43,23 @@ pub(super) struct Framed {
     has_reported: bool,
 }
 
+/// Frames that were queued together.
+struct Batch {
+    frames: Vec<u8>,
+    /// The number of datagrams in the batch.
+    count: usize,
+}
+
 impl Framed {
     pub(super) fn new(socket: TcpStream) -> Self {
-        let (unsent, partial) = Default::default();
-        Self { socket, unsent, queued: 0, partial, is_heard: false, has_reported: false }
+        Self {
+            socket,
+            unsent: VecDeque::new(),
+            queued: 0,
+            partial: Vec::new(),
+            is_heard: false,
+            has_reported: false,
+        }
     }
 
     /// Queues datagrams for [`Self::flush`].
@@ -64,14 +77,14 @@ impl Framed {
             frames.extend(u16::try_from(datagram.len()).map_err(io::Error::other)?.to_be_bytes());
             frames.extend_from_slice(datagram);
         }
-        self.unsent.push_back((frames, count));
+        self.unsent.push_back(Batch { frames, count });
         self.queued += count;
         Ok(())
     }
 
     /// Writes what is queued. Returns true if the socket is full, and some is left.
     pub(super) fn flush(&mut self) -> bool {
-        while let Some((frames, count)) = self.unsent.front_mut() {
+        while let Some(Batch { frames, count }) = self.unsent.front_mut() {
             match self.socket.write(frames) {
                 Ok(written) if written < frames.len() => {
                     frames.drain(..written);
