@@ -154,7 +154,9 @@ pub(crate) struct StateHeader {
 
 impl StateHeader {
     pub(crate) fn read(reader: &mut Reader<impl BufRead>) -> io::Result<Self> {
-        let (mut nodes, mut state_len, mut is_join) = (None, None, false);
+        let mut nodes = None;
+        let mut state_len = None;
+        let mut is_join = false;
         reader.map(|_, name, value| {
             match (name, value) {
                 (b"Nodes", Value::Number(number)) => nodes = Some(number),
@@ -182,7 +184,10 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn read(reader: &mut Reader<impl BufRead>) -> io::Result<Self> {
-        let (mut name, mut ip, mut port, mut state) = (Vec::new(), None, None, STATE_ALIVE);
+        let mut name = Vec::new();
+        let mut ip = None;
+        let mut port = None;
+        let mut state = STATE_ALIVE;
         let mut incarnation = 0;
         reader.map(|reader, field, value| {
             match (field, value) {

@@ -133,7 +133,8 @@ impl Joiner {
     /// Returns the next packet to write. Once the queue is empty, resets the buffer for reuse.
     pub fn poll(&mut self) -> Option<Joined<'_>> {
         let Some(group) = self.groups.get(self.next) else {
-            (self.used, self.next) = (0, 0);
+            self.used = 0;
+            self.next = 0;
             self.parts.clear();
             self.groups.clear();
             return None;
