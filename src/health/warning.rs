@@ -88,7 +88,8 @@ impl Warning {
 
     /// Returns the warning that the kernel does not list sockets.
     pub(crate) fn no_socket_list() -> Self {
-        let (cause, context) = (Cause::NoSocketList, Context::default());
+        let cause = Cause::NoSocketList;
+        let context = Context::default();
         Self::new(Kind::NoSocketList, format!("{}; {}", cause.message(context), cause.fix(context)))
     }
 

@@ -108,7 +108,8 @@ pub fn max_report_len(machines: usize) -> usize {
 /// Encodes a report in at most `max_len` bytes. If not all peers fit, healthy peers are omitted
 /// first.
 pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
-    let (report, symptoms) = (report.clone(), report.symptoms());
+    let symptoms = report.symptoms();
+    let report = report.clone();
     encode_report(&FullReport { report, symptoms, is_outside: false, time: None }, max_len)
 }
 

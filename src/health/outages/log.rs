@@ -153,8 +153,10 @@ struct SampleTime {
 
 impl Entries {
     fn load(slots: Vec<(usize, String)>, now: u64) -> Self {
+        let mut since = None;
+        let mut previous = None;
+        let mut entries = Vec::new();
         // A slot that cannot be parsed counts as damaged.
-        let (mut since, mut previous, mut entries) = (None, None, Vec::new());
         for (slot, text) in slots {
             match slot {
                 SINCE_SLOT => since = text.parse().ok(),
