@@ -20,7 +20,7 @@ impl Drift {
     pub(crate) fn detect(status: &Status, state_directory: Option<&Path>) -> Option<Self> {
         let running = status.configuration.as_ref()?;
         // Skip a path such as `/dev/stdin`, which means a different file here than in the daemon.
-        if ["/dev", "/proc"].iter().any(|it| running.path.starts_with(it)) {
+        if ["/dev", "/proc"].iter().any(|directory| running.path.starts_with(directory)) {
             return None;
         }
 

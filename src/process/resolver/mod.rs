@@ -86,7 +86,8 @@ pub fn addresses(output: &[u8], port: u16) -> Vec<SocketAddr> {
     let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let first_words = lines.filter_map(|line| line.split_whitespace().next());
     let mut seen = BTreeSet::new();
-    first_words.filter_map(|word| address(word, port)).filter(|it| seen.insert(*it)).collect()
+    let parsed = first_words.filter_map(|word| address(word, port));
+    parsed.filter(|address| seen.insert(*address)).collect()
 }
 
 /// Parses an address. A link-local one has a zone index, such as `fe80::1%2`.

@@ -18,7 +18,7 @@ use crate::sys::file;
 pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
     let copies = key_copies(unit);
     remove_key_copies(unit)?;
-    if environment.credentials_directory.as_ref().is_some_and(|it| *it != copies) {
+    if environment.credentials_directory.as_ref().is_some_and(|directory| *directory != copies) {
         return Ok(());
     }
     let user = fs::metadata(SERVICE_DIRECTORY)?.uid();
@@ -53,7 +53,9 @@ pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
     let shared = root.join("run/wireguard");
     let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
     for link in sockets_in(&shared) {
-        if fs::symlink_metadata(&link).is_ok_and(|it| it.uid() == user) && !is_served(&link) {
+        if fs::symlink_metadata(&link).is_ok_and(|metadata| metadata.uid() == user)
+            && !is_served(&link)
+        {
             // Ignore errors: `wg` also deletes stale sockets, and may have been faster.
             let _ = fs::remove_file(link);
         }

@@ -119,8 +119,10 @@ impl Unit {
 
     /// Returns true if the service has the privileges of the drop-in `container.conf`.
     pub(crate) fn may_enter_containers(&self) -> bool {
-        let has =
-            |name: &str| self.capabilities().is_none_or(|all| all.iter().any(|it| it == name));
+        let has = |name: &str| {
+            self.capabilities()
+                .is_none_or(|granted| granted.iter().any(|capability| capability == name))
+        };
         !self.user().is_dynamic && has("CAP_SYS_ADMIN") && has("CAP_SYS_PTRACE")
     }
 

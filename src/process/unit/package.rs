@@ -47,8 +47,8 @@ fn warn_of_earlier_containers(warn: Warn) {
         let docker = Docker::new(Path::new(DOCKER_SOCKET), DOCKER_TIMEOUT)?;
         let mut problems = Vec::new();
         for Inspected { details, .. } in container::find_all(&docker)? {
-            problems
-                .extend(BadReference::of(&details, &docker)?.map(|it| it.describe(details.name())));
+            let reference = BadReference::of(&details, &docker)?;
+            problems.extend(reference.map(|reference| reference.describe(details.name())));
         }
         Ok::<_, Absent>(problems)
     };

@@ -32,7 +32,8 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
     let files =
         [configuration.to_owned(), Netns::path_beside(configuration)].into_iter().chain(files);
     let missing = credentials.iter().map(|(_, source)| source);
-    let missing = missing.filter(|it| it.is_absolute() && matches!(it.try_exists(), Ok(false)));
+    let missing =
+        missing.filter(|source| source.is_absolute() && matches!(source.try_exists(), Ok(false)));
     let missing = missing.map(|source| Obstacle {
         text: format!(
             "{}.service does not start without {}, which LoadCredential= names; create it, or change the unit",
@@ -91,8 +92,9 @@ fn hidden_by(
     directories: &[&str],
     paths: &[PathBuf; 2],
 ) -> Option<String> {
-    let is_hidden =
-        |it: &&&str| paths.iter().any(|path| path.starts_with(it) && !is_bound(unit, path));
+    let is_hidden = |directory: &&&str| {
+        paths.iter().any(|path| path.starts_with(directory) && !is_bound(unit, path))
+    };
     Some(format!("{setting}= hides {}", directories.iter().find(is_hidden)?))
 }
 
@@ -103,8 +105,9 @@ fn is_on(unit: &Unit, setting: &'static str) -> bool {
 
 /// Returns true if the unit mounts a path into its sandbox.
 fn is_bound(unit: &Unit, path: &Path) -> bool {
-    let mut mounts =
-        ["BindPaths", "BindReadOnlyPaths"].into_iter().flat_map(|it| listed_paths(unit, it));
+    let mut mounts = ["BindPaths", "BindReadOnlyPaths"]
+        .into_iter()
+        .flat_map(|setting| listed_paths(unit, setting));
     mounts.any(|mount| path.starts_with(mount.split(':').nth(1).unwrap_or(&mount)))
 }
 
@@ -121,7 +124,8 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
-    let overrides_modes = |all: Vec<String>| all.iter().any(|name| name.starts_with("CAP_DAC_"));
+    let overrides_modes =
+        |capabilities: Vec<String>| capabilities.iter().any(|name| name.starts_with("CAP_DAC_"));
     if unit.capabilities().map_or_else(|| accounts::uid(user) == Some(0), overrides_modes) {
         return None;
     }

@@ -86,9 +86,11 @@ impl<'a> Transaction<'a> {
 
     /// Gives a file this content and mode. Returns false if it has both already.
     pub(crate) fn write(&mut self, path: &Path, content: &[u8], mode: u32) -> io::Result<bool> {
-        let is_same_kind = |it: Metadata| it.is_file() && it.permissions().mode() & 0o777 == mode;
+        let is_same_kind = |metadata: Metadata| {
+            metadata.is_file() && metadata.permissions().mode() & 0o777 == mode
+        };
         if fs::metadata(path).is_ok_and(is_same_kind)
-            && fs::read(path).is_ok_and(|it| it == content)
+            && fs::read(path).is_ok_and(|existing| existing == content)
         {
             return Ok(false);
         }
@@ -219,7 +221,8 @@ impl Saved {
             Self::Link(target) => remove().and_then(|()| symlink(target, path)),
             Self::Absent(existing) => {
                 remove()?;
-                for created in path.ancestors().skip(1).take_while(|it| it != existing) {
+                for created in path.ancestors().skip(1).take_while(|ancestor| ancestor != existing)
+                {
                     // Ignore errors: a directory that has gained other files should stay.
                     let _ = fs::remove_dir(created);
                 }

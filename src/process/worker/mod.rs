@@ -356,7 +356,8 @@ impl Worker {
                 let Some(at) = Clock::now().checked_sub(monotonic().saturating_sub(at)) else {
                     return;
                 };
-                let _ = self.packets.with(move |it, now| it.gossip_port_closed(now, at)).await;
+                let _ =
+                    self.packets.with(move |device, now| device.gossip_port_closed(now, at)).await;
             }
             ToWorker::Counted(refused, strays) => {
                 if let Some(client) = self.servers.take_status_client() {
@@ -462,8 +463,9 @@ impl Worker {
     /// Returns the state of the device for `wg show`, plus the fields that `doctor` and `wait`
     /// need.
     async fn get(&self) -> Result<Reply, Ended> {
-        let read =
-            |it: &mut Device, now| (it.snapshot(now), it.label(), it.second_preshared_keys());
+        let read = |device: &mut Device, now| {
+            (device.snapshot(now), device.label(), device.second_preshared_keys())
+        };
         let (device, label, second_keys) = self.packets.with(read).await?;
         let (port, fwmark) = (self.underlay.port(), self.config.interface.fwmark);
         let text = render_get(&device, port, fwmark, &self.clock.wall());

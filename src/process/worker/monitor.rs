@@ -160,7 +160,8 @@ impl Monitor {
             self.awaited.insert(key);
         }
 
-        let is_unanswered = now.symptom.is_some_and(|it| it.cause == Cause::ConnectionsUnanswered);
+        let is_unanswered =
+            now.symptom.is_some_and(|symptom| symptom.cause == Cause::ConnectionsUnanswered);
         let has_lasted = self.unanswered.entry(key).or_default().update(is_unanswered);
 
         let Some(symptom) = now.symptom.filter(|_| self.has_route) else { return };
@@ -298,7 +299,7 @@ impl Monitor {
 
     /// Returns true if a peer was down or had a symptom at the last poll.
     pub(super) fn has_trouble(&self) -> bool {
-        self.health.values().any(|it| it.down_since.is_some() || it.symptom.is_some())
+        self.health.values().any(|health| health.down_since.is_some() || health.symptom.is_some())
     }
 
     pub(super) fn peers_up(&self) -> usize {
@@ -408,7 +409,8 @@ impl Monitor {
 
         // Also accept the keys in our own log, which can belong to machines that were removed from
         // the configuration since.
-        let logged = machines.iter().flat_map(|it| &it.record).flat_map(|it| &it.outages);
+        let records = machines.iter().flat_map(|machine| &machine.record);
+        let logged = records.flat_map(|record| &record.outages);
         let keys = machines.iter().map(|machine| machine.public_key);
         let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
 
@@ -422,7 +424,10 @@ impl Monitor {
                 (requested == range).then_some(record)
             }),
             reaches: |record: &Record, key| {
-                !record.outages.iter().any(|it| it.peer == Some(*key) && it.to.is_none())
+                !record
+                    .outages
+                    .iter()
+                    .any(|outage| outage.peer == Some(*key) && outage.to.is_none())
             },
         };
 
@@ -510,7 +515,8 @@ impl Monitor {
             peers: peers.collect(),
         };
 
-        let is_outside = [Outside::Plaintext, Outside::CutOff].into_iter().any(|it| state.has(it));
+        let is_outside =
+            [Outside::Plaintext, Outside::CutOff].into_iter().any(|kind| state.has(kind));
         let time = Some(unix_time().round() as u64);
         Ok(FullReport { report: view, symptoms: report::symptoms(&health), is_outside, time })
     }

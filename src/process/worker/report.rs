@@ -33,7 +33,10 @@ impl Reading {
 }
 
 pub(super) fn symptoms(conditions: &[(PublicKey, Condition)]) -> Symptoms {
-    conditions.iter().filter_map(|(key, it)| Some((key.to_string(), it.symptom?))).collect()
+    conditions
+        .iter()
+        .filter_map(|(key, condition)| Some((key.to_string(), condition.symptom?)))
+        .collect()
 }
 
 /// Returns the report for `hushwire up`. `port` is the underlay port in use.

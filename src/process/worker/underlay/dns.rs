@@ -236,8 +236,8 @@ impl Dns {
     }
 }
 
-fn is_permutation(one: &[SocketAddr], other: &[SocketAddr]) -> bool {
-    one.len() == other.len() && one.iter().all(|address| other.contains(address))
+fn is_permutation(left: &[SocketAddr], right: &[SocketAddr]) -> bool {
+    left.len() == right.len() && left.iter().all(|address| right.contains(address))
 }
 
 /// Resolves a name until it has an address, and again on request.
