@@ -180,7 +180,8 @@ impl Bare {
     async fn run(mut self, mut signals: Signals) -> Result<(), Error> {
         let mut check = interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut is_here, mut may_have_changed) = (false, true);
+        let mut is_here = false;
+        let mut may_have_changed = true;
         let reason = loop {
             if may_have_changed {
                 is_here = match overlay::interface_state(&self.tun) {
@@ -268,7 +269,8 @@ impl Bare {
 
     /// Applies the changes of `wg set` atomically: none apply if the sockets cannot be opened.
     async fn set(&mut self, changes: Vec<Change>) -> io::Result<()> {
-        let (mut port, mut fwmark) = (None, self.fwmark);
+        let mut port = None;
+        let mut fwmark = self.fwmark;
         for change in &changes {
             match change {
                 Change::ListenPort(wanted) => port = Some(*wanted),

@@ -183,7 +183,8 @@ pub struct Link(AsyncFd<OwnedFd>);
 impl Link {
     /// Creates both ends. Must run inside a tokio runtime.
     pub fn pair() -> io::Result<(Self, OwnedFd)> {
-        let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
+        let kind = SocketType::SEQPACKET;
+        let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
         Ok((Self::new(ours)?, theirs))
     }

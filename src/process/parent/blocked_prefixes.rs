@@ -124,7 +124,8 @@ impl BlockedPrefixes {
 
 /// Returns the subnets that are blocked, and the reasons why the others are not.
 fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>) {
-    let (mut closed, mut open) = (Vec::new(), Vec::new());
+    let mut closed = Vec::new();
+    let mut open = Vec::new();
     for network in networks {
         match foreign::owner(network, interfaces) {
             None => closed.push(*network),

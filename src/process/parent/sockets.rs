@@ -138,7 +138,8 @@ impl Sockets {
             (Socket::Docker, self.docker.as_mut(), &driver::listen),
         ];
 
-        let (mut restored, mut problem) = (Vec::new(), None);
+        let mut restored = Vec::new();
+        let mut problem = None;
         for (purpose, present, listen) in all {
             let Some(present) = present.filter(|present| present.0.is_gone()) else { continue };
             match listen() {

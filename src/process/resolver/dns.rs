@@ -33,7 +33,8 @@ pub(super) fn addresses(name: &str) -> Vec<IpAddr> {
 
 /// Returns the servers and the search list of resolv.conf(5).
 fn parse(text: &str) -> (Vec<SocketAddr>, Vec<&str>) {
-    let (mut servers, mut search) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut search = Vec::new();
     for line in text.lines() {
         let mut words = line.split_whitespace();
         match words.next() {
@@ -125,7 +126,8 @@ fn encode_query(id: u16, name: &str, kind: u16) -> Option<Vec<u8>> {
 /// Returns the addresses in a response, or `None` if it is malformed or belongs to another query.
 pub fn parse_response(response: &[u8], id: u16, kind: u16) -> Option<Vec<IpAddr>> {
     let is_response = number(response, 0)? == id && number(response, 2)? & 0x8000 != 0;
-    let (questions, records) = (number(response, 4)?, number(response, 6)?);
+    let questions = number(response, 4)?;
+    let records = number(response, 6)?;
     let mut at = 12;
     for _ in 0..questions {
         at = after_name(response, at)? + 4;

@@ -112,7 +112,7 @@ pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
         // libraries.
         _ => {}
     }
-    let found = (name, 0).to_socket_addrs().map(Vec::from_iter).unwrap_or_default();
+    let found: Vec<_> = (name, 0).to_socket_addrs().into_iter().flatten().collect();
     // Format each address without its port, but keep the zone index, which `ip()` would drop.
     let text = |address: &SocketAddr| {
         let text = address.to_string();

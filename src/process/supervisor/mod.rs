@@ -175,8 +175,8 @@ impl Supervisor {
         loop {
             while reap().is_some() {}
             let children = Process { pid: std::process::id() }.children();
-            let children =
-                Vec::from_iter(children.filter_map(|child| Pid::from_raw(child.pid as i32)));
+            let children: Vec<_> =
+                children.filter_map(|child| Pid::from_raw(child.pid as i32)).collect();
             if children.is_empty() || deadline <= Instant::now() {
                 return;
             }

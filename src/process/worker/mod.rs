@@ -191,7 +191,8 @@ impl Worker {
             warn!(%error, "keys may be swapped out: raise the limit on locked memory (ulimit -l)");
         }
 
-        let (parent, packets) = (Arc::new(link), Arc::new(packets));
+        let parent = Arc::new(link);
+        let packets = Arc::new(packets);
         let mut worker = Self {
             underlay: Underlay::start(
                 &config,
@@ -467,7 +468,8 @@ impl Worker {
             (device.snapshot(now), device.label(), device.second_preshared_keys())
         };
         let (device, label, second_keys) = self.packets.with(read).await?;
-        let (port, fwmark) = (self.underlay.port(), self.config.interface.fwmark);
+        let port = self.underlay.port();
+        let fwmark = self.config.interface.fwmark;
         let text = render_get(&device, port, fwmark, &self.clock.wall());
         Ok(Reply::Get(with_second_keys(with_label(text, &label), &second_keys)))
     }

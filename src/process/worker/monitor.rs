@@ -110,8 +110,9 @@ impl Monitor {
         state: &State,
         clock: &Clock,
     ) -> Result<(), Ended> {
-        let State { attached, missing, misrouted, .. } = state;
-        let (attached, missing, misrouted) = (*attached, missing.clone(), misrouted.clone());
+        let attached = state.attached;
+        let missing = state.missing.clone();
+        let misrouted = state.misrouted.clone();
         let poll = move |device: &mut Device, now| {
             device.probe_ingress(now, |peer, own| {
                 attached
@@ -182,7 +183,8 @@ impl Monitor {
 
     /// Passes the peers with which gossip fails to the outage log.
     pub(super) fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
-        let (now, wall) = (Clock::now(), clock.wall());
+        let now = Clock::now();
+        let wall = clock.wall();
         let unix = |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
 
         let is_missing = |own| state.missing.iter().any(|missing| missing.addr() == own);
@@ -345,7 +347,8 @@ impl Monitor {
             },
         };
 
-        let (queries, cache) = (self.queries.clone(), self.cluster.clone());
+        let queries = self.queries.clone();
+        let cache = self.cluster.clone();
         let asked = Clock::now();
         Ok(async move {
             // Holding the lock makes concurrent clients share one query.
@@ -358,7 +361,8 @@ impl Monitor {
             // The reports are at most half a second old, however slow the link is: the query
             // ignores later ones.
             let now = unix_time();
-            let (mut outside, mut clock_offsets) = (Vec::new(), BTreeMap::new());
+            let mut outside = Vec::new();
+            let mut clock_offsets = BTreeMap::new();
             for machine in &mut machines {
                 let Ok(key) = machine.public_key.parse() else { continue };
                 let Some(response) = responses.remove(&key) else { continue };
@@ -415,13 +419,13 @@ impl Monitor {
         let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
 
         let now = unix_time() as u64;
-        let range = (now.saturating_sub(from), now.saturating_sub(to));
+        let (from_ago, to_ago) = (now.saturating_sub(from), now.saturating_sub(to));
         let query = Query {
-            request: Request::Outages(range.0, range.1),
+            request: Request::Outages(from_ago, to_ago),
             max_len: MAX_OUTAGES_LEN,
             decode: Box::new(move |response| {
                 let (requested, record) = read_record(response, &keys, unix_time() as u64)?;
-                (requested == range).then_some(record)
+                (requested == (from_ago, to_ago)).then_some(record)
             }),
             reaches: |record: &Record, key| {
                 !record

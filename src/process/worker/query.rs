@@ -101,7 +101,8 @@ impl Fanout {
         // Discard late responses to earlier queries.
         while self.received.try_recv().is_ok() {}
 
-        let (mut pending, mut needs_relay) = (BTreeSet::new(), BTreeSet::new());
+        let mut pending = BTreeSet::new();
+        let mut needs_relay = BTreeSet::new();
         for (peer, health) in self.packets.with(|device, now| device.health(now)).await? {
             if health.down_since.is_some() {
                 needs_relay.insert(peer);
@@ -150,7 +151,8 @@ impl Fanout {
         target: Option<PublicKey>,
     ) -> Result<(), Ended> {
         self.has_relayed |= target.is_some();
-        let (request, max_len) = (query.request.write(), query.max_len);
+        let request = query.request.write();
+        let max_len = query.max_len;
         let send = move |device: &mut Device, now| {
             device.send_request(now, &peer, target.as_ref(), &request, max_len);
         };

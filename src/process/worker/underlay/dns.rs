@@ -248,7 +248,8 @@ async fn keep_resolved(
     again: Arc<Notify>,
     results: UnboundedSender<Resolved>,
 ) {
-    let (mut backoff, mut is_reported) = (MIN_BACKOFF, false);
+    let mut backoff = MIN_BACKOFF;
+    let mut is_reported = false;
     // Delay the warning about an unresolved name, because at boot hushwire can start before the
     // name server.
     let mut unresolved = Lasting::default();

@@ -123,7 +123,8 @@ impl TcpTransport {
     /// The socket cannot be registered with the runtime.
     pub(super) fn listen(&self, socket: OwnedFd) -> io::Result<()> {
         let listener = TcpListener::from_std(socket.into())?;
-        let (unauthenticated, packets) = (self.unauthenticated.clone(), self.packets.clone());
+        let unauthenticated = self.unauthenticated.clone();
+        let packets = self.packets.clone();
         tokio::spawn(async move {
             let accept = |context: &mut Context<'_>| unauthenticated.accept(&listener, context);
             let handle =
