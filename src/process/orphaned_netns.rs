@@ -27,9 +27,14 @@ pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,
     known: BTreeMap<u32, Link>,
-    /// Set when the last interface is removed: its name, and the time at which hushwire exits
-    /// unless another interface appears.
-    lost: Option<(String, Instant)>,
+    /// Set when the last interface is removed.
+    lost: Option<LostInterface>,
+}
+
+struct LostInterface {
+    name: String,
+    /// When hushwire exits, unless another interface appears.
+    exit_at: Instant,
 }
 
 impl NetnsWatcher {
@@ -54,9 +59,9 @@ impl NetnsWatcher {
         while let Some(monitor) = &self.monitor {
             let ready = match &self.lost {
                 None => monitor.readable().await,
-                Some((name, until)) => match timeout_at(*until, monitor.readable()).await {
+                Some(lost) => match timeout_at(lost.exit_at, monitor.readable()).await {
                     Ok(ready) => ready,
-                    Err(_) => return name.clone(),
+                    Err(_) => return lost.name.clone(),
                 },
             };
             let links = ready.and_then(|mut ready| {
@@ -83,7 +88,8 @@ impl NetnsWatcher {
             let Some(gone) = self.known.remove(&link.index) else { return };
             if self.known.is_empty() && gone.kind.is_some() {
                 error!(interface = gone.name, "the last interface of the underlay was removed");
-                self.lost = Some((gone.name, Instant::now() + EXIT_DELAY));
+                let exit_at = Instant::now() + EXIT_DELAY;
+                self.lost = Some(LostInterface { name: gone.name, exit_at });
             }
             return;
         }

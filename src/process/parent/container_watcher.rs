@@ -46,7 +46,7 @@ impl ContainerWatcher {
         let now = Instant::now();
         let Some(container) = wanted.filter(|_| self.failures.allow_start(now)) else { return };
 
-        let is_quiet = self.failures.0.is_some();
+        let is_quiet = self.failures.last.is_some();
         match Helper::start(container, is_quiet) {
             Ok(helper) => self.helper = Some(helper),
             Err(error) => {
@@ -93,17 +93,19 @@ struct Helper {
 
 /// The last failed start since the helper last worked. Only the first failure is logged.
 #[derive(Debug, Default)]
-struct Failures(Option<Instant>);
+struct Failures {
+    last: Option<Instant>,
+}
 
 impl Failures {
     /// Returns true if the process may be started now.
     fn allow_start(&self, now: Instant) -> bool {
-        self.0.is_none_or(|last| now >= last + RETRY_INTERVAL)
+        self.last.is_none_or(|last| now >= last + RETRY_INTERVAL)
     }
 
     /// Records a failure. Returns true if it is the first one.
     fn add(&mut self, now: Instant) -> bool {
-        self.0.replace(now).is_none()
+        self.last.replace(now).is_none()
     }
 }
 

@@ -21,10 +21,15 @@ const MAX_PROCESSES: usize = 64;
 /// The running processes.
 #[derive(Default)]
 pub(super) struct Resolvers {
-    /// The running lookups, each with the deadline at which its process is killed.
-    running: Vec<(Question, Instant)>,
+    running: Vec<Lookup>,
     /// The process ID of the worker that sent the last request.
     worker: u32,
+}
+
+struct Lookup {
+    process: Question,
+    /// When the process is killed.
+    deadline: Instant,
 }
 
 impl Resolvers {
@@ -33,8 +38,8 @@ impl Resolvers {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
             // Nobody will read the results of the previous worker's lookups.
             let now = Instant::now();
-            for (_, end) in &mut self.running {
-                *end = now;
+            for lookup in &mut self.running {
+                lookup.deadline = now;
             }
         }
 
@@ -59,13 +64,13 @@ impl Resolvers {
         let now = Instant::now();
         // Do not count processes past their deadline: they were killed, but may not have exited
         // yet.
-        if self.running.iter().filter(|(_, end)| *end > now).count() >= MAX_PROCESSES {
+        if self.running.iter().filter(|lookup| lookup.deadline > now).count() >= MAX_PROCESSES {
             return Err(io::Error::other("too many DNS lookups are pending"));
         }
 
         let (answer, output) = io::pipe()?;
-        let lookup = Question::start_hiding(active.loaded().key_files(), name, output)?;
-        self.running.push((lookup, now + resolver::LIMIT));
+        let process = Question::start_hiding(active.loaded().key_files(), name, output)?;
+        self.running.push(Lookup { process, deadline: now + resolver::LIMIT });
         Ok(answer)
     }
 
@@ -75,11 +80,11 @@ impl Resolvers {
 
     /// Kills the processes that have timed out, and reaps those that have exited.
     pub(super) fn reap(&mut self) {
-        self.running.retain_mut(|(question, end)| {
-            if *end <= Instant::now() {
-                question.kill();
+        self.running.retain_mut(|lookup| {
+            if lookup.deadline <= Instant::now() {
+                lookup.process.kill();
             }
-            !question.has_ended()
+            !lookup.process.has_ended()
         });
     }
 }

@@ -29,9 +29,19 @@ use crate::sys::udp::{Family, Udp};
 /// The name of the socket for Docker (`FileDescriptorName` in hushwire-docker.socket).
 pub(super) const DOCKER: &str = "docker";
 
-/// A listening socket. Its file is removed before the socket closes, so that no one finds a file
-/// without a listener.
-pub(in crate::process) type Listener = (SocketFile, UnixListener);
+/// A listening Unix socket and its file.
+struct Listener {
+    /// Declared first, so that the file is removed before the socket closes. Otherwise a client
+    /// could find a file without a listener.
+    file: SocketFile,
+    socket: UnixListener,
+}
+
+impl Listener {
+    fn shared((file, socket): (SocketFile, UnixListener)) -> Rc<Self> {
+        Rc::new(Self { file, socket })
+    }
+}
 
 /// The sockets of one configuration.
 #[derive(Clone)]
@@ -70,7 +80,7 @@ impl Sockets {
             Some((before, sockets)) if before.interface.name == wanted.name => {
                 sockets.control.clone()
             }
-            _ => Rc::new(bind_control(&wanted.name, time).await?),
+            _ => Listener::shared(bind_control(&wanted.name, time).await?),
         };
 
         let present = present.map(|(_, sockets)| sockets);
@@ -132,7 +142,7 @@ impl Sockets {
         worker: Option<&Child>,
         deployment: &Deployment,
     ) -> Vec<PathBuf> {
-        type Listen<'a> = &'a dyn Fn() -> Result<Listener, BindError>;
+        type Listen<'a> = &'a dyn Fn() -> Result<(SocketFile, UnixListener), BindError>;
         let all: [(_, _, Listen<'_>); 2] = [
             (Socket::Control, Some(&mut self.control), &|| uapi::listen_for(interface)),
             (Socket::Docker, self.docker.as_mut(), &driver::listen),
@@ -141,14 +151,14 @@ impl Sockets {
         let mut restored = Vec::new();
         let mut problem = None;
         for (purpose, present, listen) in all {
-            let Some(present) = present.filter(|present| present.0.is_gone()) else { continue };
+            let Some(present) = present.filter(|present| present.file.is_gone()) else { continue };
             match listen() {
                 Ok((file, listener)) => {
                     if let Some(worker) = worker {
                         worker.send(&ToWorker::Listen(purpose), &[listener.as_fd()]);
                     }
                     restored.push(file.path().to_owned());
-                    *present = Rc::new((file, listener));
+                    *present = Listener::shared((file, listener));
                 }
                 // systemd creates the socket's directory. If it was removed, the service's user
                 // lacks the permission to recreate it.
@@ -239,15 +249,15 @@ impl Sockets {
 
     /// Returns the files of the Unix sockets.
     pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
-        [&self.control].into_iter().chain(&self.docker).map(|listener| listener.0.path())
+        [&self.control].into_iter().chain(&self.docker).map(|listener| listener.file.path())
     }
 
     /// Returns the descriptors for a worker.
     pub(super) fn all(&self) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
-        let docker = self.docker.as_ref().map(|docker| (Socket::Docker, docker.1.as_fd()));
+        let docker = self.docker.as_ref().map(|docker| (Socket::Docker, docker.socket.as_fd()));
         let metrics = self.metrics.as_ref().map(|metrics| (Socket::Metrics, metrics.as_fd()));
         underlay(&self.udp)
-            .chain([(Socket::Control, self.control.1.as_fd())])
+            .chain([(Socket::Control, self.control.socket.as_fd())])
             .chain(docker)
             .chain(metrics)
             .chain(self.tcp.all())
@@ -321,9 +331,9 @@ fn open_docker(
     Ok(match existing {
         // Keep a socket from systemd even if we are not the driver, because Docker would otherwise
         // wait on it for a response.
-        Some(docker) if config.docker_plugin || docker.0.is_of_manager() => Some(docker),
+        Some(docker) if config.docker_plugin || docker.file.is_of_manager() => Some(docker),
         _ if !config.docker_plugin => None,
-        _ => Some(Rc::new(driver::listen().map_err(Error::Driver)?)),
+        _ => Some(Listener::shared(driver::listen().map_err(Error::Driver)?)),
     })
 }
 
@@ -331,7 +341,10 @@ fn open_docker(
 fn docker_of_manager(service: &mut Service) -> Option<Rc<Listener>> {
     let socket = service.take_stored(DOCKER)?;
     let taken = driver::listen_for_manager(socket);
-    taken.inspect_err(|error| warn!(%error, "cannot use the socket for Docker")).ok().map(Rc::new)
+    taken
+        .inspect_err(|error| warn!(%error, "cannot use the socket for Docker"))
+        .ok()
+        .map(Listener::shared)
 }
 
 fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
@@ -346,7 +359,7 @@ fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
 pub(in crate::process) async fn bind_control(
     interface: &str,
     time: Duration,
-) -> Result<Listener, Error> {
+) -> Result<(SocketFile, UnixListener), Error> {
     retry(time, |error| matches!(error, BindError::InUse(_)), || uapi::listen_for(interface))
         .await
         .map_err(Error::Control)

@@ -62,6 +62,13 @@ struct Ready {
     stall_at: Option<Instant>,
 }
 
+/// A failed start that will be retried.
+struct Failure {
+    /// The error, as last logged.
+    reason: String,
+    retry_at: Instant,
+}
+
 pub(super) struct Startup {
     config_path: PathBuf,
     log_level: Option<String>,
@@ -73,8 +80,7 @@ pub(super) struct Startup {
     delayed: Option<Attempt>,
     delayed_since: Option<Instant>,
     last_restart: Option<Instant>,
-    /// Why the start has failed, as last logged, and when to retry.
-    failure: Option<(String, Instant)>,
+    failure: Option<Failure>,
 }
 
 impl Startup {
@@ -212,15 +218,15 @@ impl Startup {
 
     /// Records why the start has failed, and logs it if it is new.
     pub(super) fn wait_for_fix(&mut self, text: String) {
-        if self.failure.as_ref().is_none_or(|(logged, _)| *logged != text) {
+        if self.failure.as_ref().is_none_or(|failure| failure.reason != text) {
             error!("cannot start, waiting for a fix:\n{text}");
         }
-        self.failure = Some((text, Instant::now() + RETRY_INTERVAL));
+        self.failure = Some(Failure { reason: text, retry_at: Instant::now() + RETRY_INTERVAL });
     }
 
     /// Returns true if a failed start should be retried now.
     pub(super) fn is_retry_due(&self) -> bool {
-        self.failure.as_ref().is_some_and(|(_, due)| *due <= Instant::now())
+        self.failure.as_ref().is_some_and(|failure| failure.retry_at <= Instant::now())
     }
 
     /// Forgets a failed start, once a worker serves.

@@ -77,9 +77,12 @@ impl Drop for Name {
     }
 }
 
-/// The schedule of a name's lookups; `None` while its transport works.
+/// The schedule of a name's lookups.
 #[derive(Default)]
-struct Refresh(Option<Failure>);
+struct Refresh {
+    /// `None` while the name's transport works.
+    failure: Option<Failure>,
+}
 
 #[derive(Clone, Copy)]
 struct Failure {
@@ -92,11 +95,11 @@ impl Refresh {
     /// Returns true if a lookup is due. The delay is half as long as the failure has lasted.
     fn poll(&mut self, now: Instant, is_failing: bool, is_down: bool) -> bool {
         if !is_failing && !is_down {
-            self.0 = None;
+            self.failure = None;
             return false;
         }
 
-        let failure = self.0.get_or_insert(Failure { since: now, last_lookup: now });
+        let failure = self.failure.get_or_insert(Failure { since: now, last_lookup: now });
         let max = if is_down { MAX_BACKOFF } else { MAX_STANDBY_BACKOFF };
         let delay = ((failure.last_lookup - failure.since) / 2).clamp(MIN_BACKOFF, max);
 
