@@ -67,7 +67,7 @@ impl ClusterView {
     pub(crate) fn is_gossip_failing(&self, probe: &PeerProbe) -> bool {
         let is_lost = match &probe.tunnel {
             Tunnel::Up { traffic, .. } => {
-                traffic.as_ref().is_some_and(|sent| sent.has_loss() || sent.drops_large())
+                traffic.as_ref().is_some_and(|traffic| traffic.has_loss() || traffic.drops_large())
             }
             _ => true,
         };
@@ -78,13 +78,13 @@ impl ClusterView {
     /// cannot hear the peer either.
     pub(crate) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
         let Some(silent) = self.machine(peer) else { return false };
-        let misses_it = |(index, other): (usize, &Machine)| {
+        let cannot_reach_peer = |(index, machine): (usize, &Machine)| {
             index != self.own
-                && other.view_of(silent).is_some()
-                && other.hears(silent) == Some(false)
+                && machine.view_of(silent).is_some()
+                && machine.hears(silent) == Some(false)
         };
         self.diagnoses_of(peer).any(|diagnosis| diagnosis.kind.is_silence())
-            && !self.cluster.machines.iter().enumerate().any(misses_it)
+            && !self.cluster.machines.iter().enumerate().any(cannot_reach_peer)
     }
 
     /// Returns the names of the other machines that need the fix of a diagnosis.
@@ -152,7 +152,8 @@ impl ClusterView {
     /// Removes the report that no Alertmanager listens at a peer, because one has started since.
     fn drop_refusal(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
-        self.diagnoses.retain(|found| found.kind != Cause::NoAlertmanager || found.at != [index]);
+        self.diagnoses
+            .retain(|diagnosis| diagnosis.kind != Cause::NoAlertmanager || diagnosis.at != [index]);
     }
 
     /// Adds a cause that a probe has found at a peer, unless the peer already has a diagnosis of

@@ -115,8 +115,9 @@ impl Facts {
     pub(crate) fn overlay_address(&self, peer: &PeerStatus) -> Option<IpAddr> {
         let interface = &self.status().filter(|status| status.interface.attached)?.interface;
         let (config, block) = self.configured(peer)?;
-        let has_family =
-            |to: &IpAddr| interface.address.iter().any(|own| own.addr().is_ipv4() == to.is_ipv4());
+        let has_family = |address: &IpAddr| {
+            interface.address.iter().any(|own| own.addr().is_ipv4() == address.is_ipv4())
+        };
         config.address_of(block).filter(has_family)
     }
 }

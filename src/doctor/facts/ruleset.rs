@@ -214,7 +214,7 @@ fn verdict<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a
         if packet.direction == Direction::In { ["iifname", "iif"] } else { ["oifname", "oif"] };
     let family = if packet.source.is_ipv4() { "ip" } else { "ip6" };
     loop {
-        let (has, rest): (&dyn Fn(&str) -> bool, _) = match words {
+        let (is_match, rest): (&dyn Fn(&str) -> bool, _) = match words {
             [ip, "saddr", rest @ ..] if *ip == family => {
                 (&|value| covers(value, packet.source), rest)
             }
@@ -236,15 +236,15 @@ fn verdict<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a
             _ => return Some(words),
         };
 
-        let (is_wanted, rest) =
+        let (must_match, rest) =
             rest.strip_prefix(&["!="]).map_or((true, rest), |rest| (false, rest));
         let (values, rest) = rest.split_first()?;
         // The elements of a set are not understood if they have comments, counters or timeouts.
         let is_address_condition = matches!(words, [_, "saddr" | "daddr", ..]);
-        if !is_wanted && is_address_condition && !values.split(',').all(is_address) {
+        if !must_match && is_address_condition && !values.split(',').all(is_address) {
             return None;
         }
-        if values.split(',').any(has) != is_wanted {
+        if values.split(',').any(is_match) != must_match {
             return None;
         }
         words = rest;

@@ -162,7 +162,9 @@ impl PeerProbe {
             Tunnel::Silent(paths) => paths.iter().any(Option::is_some),
             Tunnel::Up { spare_faults, traffic } => {
                 spare_faults.iter().any(|fault| !matches!(fault, Fault::SlowDns { .. }))
-                    || traffic.as_ref().is_some_and(|sent| sent.has_loss() || sent.drops_large())
+                    || traffic
+                        .as_ref()
+                        .is_some_and(|traffic| traffic.has_loss() || traffic.drops_large())
             }
         };
         self.peer.up && !has_fault

@@ -112,11 +112,11 @@ pub(super) fn unpublish(facts: &Facts, containers: &Containers) -> Option<String
 pub(super) fn candidates(facts: &Facts, containers: &Containers) -> Option<String> {
     let config = facts.config.as_ref()?;
     let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
-    let has_place = match &setup.selected {
+    let has_container = match &setup.selected {
         Some(selected) => selected.should_run(),
         None => setup.all.iter().any(|container| container.gets_interface),
     };
-    let running = setup.running.as_ref().filter(|_| !has_place)?;
+    let running = setup.running.as_ref().filter(|_| !has_container)?;
     Some(format!("{running}. For this machine's member, run {}", attach("NAME", config)))
 }
 
@@ -172,8 +172,8 @@ fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Ch
 
 /// Returns why there is no member, if the interface goes to the wrong place.
 fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
-    if let Some(other) = setup.all.iter().find(|container| container.is_meant_for_us) {
-        return Some(not_selected(config, setup, &other.details));
+    if let Some(container) = setup.all.iter().find(|container| container.is_meant_for_us) {
+        return Some(not_selected(config, setup, &container.details));
     }
 
     let selected = setup.selected.as_ref()?;

@@ -29,18 +29,18 @@ pub(super) fn checks(
         let general = diagnosis.fix(&view.cluster);
         let failure =
             Check::diagnosed(cause, diagnosis.message(&view.cluster), &general).about(subject);
-        let opening = |direction| {
+        let firewall_fix = |direction| {
             let machine = view.others_to_fix(diagnosis).first().copied();
             firewall::overlay_fix(facts, &daemon.state, &seen.firewalls, machine, direction)
         };
 
         checks.push(match cause {
             Cause::IngressFirewall if is_here && seen.firewalls.is_filter_refusing => {
-                redirect(facts, &opening(Direction::In).text)
+                redirect(facts, &firewall_fix(Direction::In).text)
             }
-            Cause::IngressFirewall => opening(Direction::In).add_to(failure, ""),
-            Cause::EgressFirewall => opening(Direction::Out).add_to(failure, ""),
-            Cause::ConnectionsUnanswered => opening(Direction::In)
+            Cause::IngressFirewall => firewall_fix(Direction::In).add_to(failure, ""),
+            Cause::EgressFirewall => firewall_fix(Direction::Out).add_to(failure, ""),
+            Cause::ConnectionsUnanswered => firewall_fix(Direction::In)
                 .add_to(failure, &format!("{general}; if a firewall drops them, ")),
             _ => likely::explain(failure, facts, &seen.tunnels.underlay),
         });

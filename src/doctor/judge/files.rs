@@ -18,8 +18,8 @@ pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     let replaced =
         replaced.map(|path| Check::warning(Cause::ReplacedConfiguration, &shell::quote(path)));
 
-    let hung = |what| {
-        Check::skipped(format!("its {what} is not checked: that file system does not respond"))
+    let hung = |item| {
+        Check::skipped(format!("its {item} is not checked: that file system does not respond"))
     };
     let mut checks: Vec<_> = storage.into_iter().chain(replaced).collect();
     checks.extend(files.is_storage_hung.then(|| hung("storage")));

@@ -65,7 +65,7 @@ fn find(facts: &Facts, underlay: &Underlay, subject: &Subject) -> Option<String>
     match subject {
         Subject::Peer(name) => with_peer(underlay.peers.get(name)?),
         Subject::Between(names) => match &names[..] {
-            [one, other] => shared_router(underlay.peers.get(one)?, underlay.peers.get(other)?),
+            [left, right] => shared_router(underlay.peers.get(left)?, underlay.peers.get(right)?),
             _ => None,
         },
         _ => underlay.peers.values().find_map(with_peer),
@@ -81,15 +81,16 @@ fn reverse_path_filter(StrictUplink { name, default }: &StrictUplink, facts: &Fa
 }
 
 /// Suspects a router without hairpin NAT, if all UDP endpoints of two machines share one address.
-fn shared_router(one: &Endpoints, other: &Endpoints) -> Option<String> {
-    if other.is_empty() {
+fn shared_router(left: &Endpoints, right: &Endpoints) -> Option<String> {
+    if right.is_empty() {
         return None;
     }
 
     let is_shared = |address: &&IpAddr| {
-        !address.is_loopback() && one.iter().chain(other).all(|all| all.contains(address))
+        !address.is_loopback()
+            && left.iter().chain(right).all(|endpoint| endpoint.contains(address))
     };
-    let router = one.first()?.iter().find(is_shared)?;
+    let router = left.first()?.iter().find(is_shared)?;
     Some(format!(
         "they are likely behind the same router, {router}, which forwards no port from inside (hairpin NAT): add the \
          local address of each to its list of endpoints"

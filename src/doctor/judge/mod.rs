@@ -85,8 +85,8 @@ fn tunnel_checks(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Vec<Che
 
     for probe in &seen.tunnels.peers {
         let subject = Subject::Peer(probe.peer.label().to_owned());
-        let of_peer = diagnoses.extract_if(.., |check| check.subject == subject).collect();
-        checks.extend(peers::checks(facts, daemon, seen, &view, probe, of_peer));
+        let peer_diagnoses = diagnoses.extract_if(.., |check| check.subject == subject).collect();
+        checks.extend(peers::checks(facts, daemon, seen, &view, probe, peer_diagnoses));
     }
     checks.extend(diagnoses);
 

@@ -51,7 +51,7 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
         }
     };
     let size = Size::of(config, member);
-    let unchecked = |what, error| Check::skipped(format!("{what} not checked: {error}"));
+    let unchecked = |topic, error| Check::skipped(format!("{topic} not checked: {error}"));
 
     let mut checks = Vec::new();
     checks.extend(start_delay(member, listening.age));

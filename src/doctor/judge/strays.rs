@@ -51,14 +51,14 @@ fn failure(facts: &Facts, strict: &Strict, stray: &Stray, cause: Cause) -> Check
     // A dead member can stay listed forever. Alertmanager 0.25 never suspects it if the firewall
     // refuses the probes, and tells each new member about it.
     let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
-    let words = Advice::AddLauncher.words(&facts.deployment, Machine::Other);
-    let fix = match (state, words) {
+    let advice = Advice::AddLauncher.words(&facts.deployment, Machine::Other);
+    let fix = match (state, advice) {
         (StrayState::Gone, _) => format!("wait until Alertmanager drops it. If {if_gone}"),
         (StrayState::Unknown, None) => format!("{}. If {if_gone}", Cause::StrayMember.fix(context)),
-        // The words can end in a line to copy.
-        (StrayState::Unknown, Some(words)) => format!("{words}\nIf {if_gone}"),
-        (StrayState::Live | StrayState::Tls | StrayState::Alone, words) => {
-            words.unwrap_or_else(|| Cause::StrayMember.fix(context))
+        // The advice can end in a command to copy, so start a new line.
+        (StrayState::Unknown, Some(advice)) => format!("{advice}\nIf {if_gone}"),
+        (StrayState::Live | StrayState::Tls | StrayState::Alone, advice) => {
+            advice.unwrap_or_else(|| Cause::StrayMember.fix(context))
         }
     };
     let message =

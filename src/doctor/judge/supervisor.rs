@@ -76,9 +76,10 @@ fn gossip_port(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
     }
 
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
-    let listens = flags.listen_address()?;
-    (listens.ip() == own.ip() && listens != own).then(|| {
-        let message = format!("it listens on {listens}, but [gossip] port is now {}", own.port());
+    let listen_address = flags.listen_address()?;
+    (listen_address.ip() == own.ip() && listen_address != own).then(|| {
+        let message =
+            format!("it listens on {listen_address}, but [gossip] port is now {}", own.port());
         let fix = "restart `hushwire run`, or its container, and Alertmanager gets that port";
         Check::diagnosed(Cause::OutdatedAddress, message, fix)
     })

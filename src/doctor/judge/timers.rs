@@ -108,9 +108,9 @@ pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
     if member.flags.is_none() {
         // Its flags are hidden, so it may already have the needed ones.
         let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
-        let or = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
+        let alternative = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
         return Check::skipped(format!(
-            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{or}"
+            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{alternative}"
         ));
     }
 

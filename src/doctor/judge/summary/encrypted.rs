@@ -216,10 +216,11 @@ fn know_each_other(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> 
     let machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
     let members: Vec<_> =
         machines.filter(|machine| listed.iter().any(|name| name == machine.label())).collect();
-    for one in &members {
-        let is_lacking = |other: &&&Machine| other.public_key != one.public_key && one.lacks(other);
-        if let Some(other) = members.iter().find(is_lacking) {
-            return Err(Unknown(format!("the file on {} lacks {}", one.label(), other.label())));
+    for member in &members {
+        let is_lacking =
+            |peer: &&&Machine| peer.public_key != member.public_key && member.lacks(peer);
+        if let Some(peer) = members.iter().find(is_lacking) {
+            return Err(Unknown(format!("the file on {} lacks {}", member.label(), peer.label())));
         }
     }
     Ok(())

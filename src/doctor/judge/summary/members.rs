@@ -27,13 +27,13 @@ pub(super) fn answer(
     let count = listed.len().max(1);
     let expected = config.member_count();
     let missing = missing(config, seen, local, count);
-    let is_one_stale = count > expected || count == expected && missing.is_some();
+    let has_stale_entry = count > expected || count == expected && missing.is_some();
 
     let mut answer = format!("{count} of {expected}");
     if let Some(problem) = missing.or_else(|| broken_gossip(facts, config, seen, local)) {
         answer += &format!("; {problem}, so alerts can page twice");
     }
-    if is_one_stale {
+    if has_stale_entry {
         answer += "; it lists a stale or unknown member, so pages can be late";
     }
     answer
