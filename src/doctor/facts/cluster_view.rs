@@ -25,7 +25,7 @@ impl ClusterView {
     pub(crate) fn new(facts: &Facts, daemon: &Daemon, probes: &[PeerProbe]) -> Self {
         let status = &daemon.state;
         // An older daemon provides no reports from the other machines.
-        let mut cluster = daemon.cluster.clone().unwrap_or_else(|| without_reports(status));
+        let mut cluster = daemon.cluster.clone().unwrap_or_else(|| cluster_without_reports(status));
 
         let own = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
         let peers = peer_indices(&cluster.machines, facts, status);
@@ -34,10 +34,10 @@ impl ClusterView {
         let diagnoses = correlate::diagnoses(&cluster);
         let mut view = Self { cluster, own, peers, diagnoses };
         for probe in probes {
-            view.apply(probe);
+            view.apply_probe(probe);
         }
         for probe in probes.iter().filter(|probe| probe.is_dropped_here) {
-            view.drop_symptoms(&probe.peer);
+            view.remove_symptoms(&probe.peer);
         }
         view
     }
@@ -100,13 +100,13 @@ impl ClusterView {
         self.diagnoses.iter().any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own])
     }
 
-    fn apply(&mut self, probe: &PeerProbe) {
+    fn apply_probe(&mut self, probe: &PeerProbe) {
         let peer = &probe.peer;
         match &probe.tunnel {
             Tunnel::Up { traffic: Some(traffic), .. } => self.apply_traffic(peer, traffic),
-            tunnel if tunnel.is_explained() => self.drop_symptoms(peer),
+            tunnel if tunnel.is_explained() => self.remove_symptoms(peer),
             Tunnel::Silent(paths) if paths.iter().all(Option::is_none) => {
-                self.suspect(peer, Cause::Silent);
+                self.add_diagnosis(peer, Cause::Silent);
             }
             _ => {}
         }
@@ -114,10 +114,10 @@ impl ClusterView {
 
     fn apply_traffic(&mut self, peer: &PeerStatus, traffic: &Traffic) {
         if traffic.port == GossipPort::Open {
-            self.drop_refusal(peer);
+            self.remove_no_alertmanager(peer);
         }
         if traffic.has_loss() {
-            return self.drop_symptoms(peer);
+            return self.remove_symptoms(peer);
         }
 
         let replies = traffic.replies();
@@ -126,23 +126,25 @@ impl ClusterView {
         let is_accepted = replies.is_some() || self.direct_report(peer).is_some();
         match traffic.port {
             GossipPort::Unknown => {}
-            GossipPort::Open => self.drop_symptoms(peer),
+            GossipPort::Open => self.remove_symptoms(peer),
             GossipPort::Closed => {
-                self.drop_symptoms(peer);
-                self.suspect(peer, Cause::NoAlertmanager);
+                self.remove_symptoms(peer);
+                self.add_diagnosis(peer, Cause::NoAlertmanager);
             }
             GossipPort::Dropped if replies.is_some_and(|replies| replies.is_lossy()) => {}
-            GossipPort::Dropped if is_accepted => self.suspect(peer, Cause::ConnectionsUnanswered),
+            GossipPort::Dropped if is_accepted => {
+                self.add_diagnosis(peer, Cause::ConnectionsUnanswered)
+            }
             GossipPort::Dropped => {
-                self.drop_symptoms(peer);
-                self.suspect(peer, Cause::NoReply);
+                self.remove_symptoms(peer);
+                self.add_diagnosis(peer, Cause::NoReply);
             }
         }
     }
 
     /// Removes the diagnoses of a peer that only describe symptoms, because a probe has explained
     /// or refuted them.
-    fn drop_symptoms(&mut self, peer: &PeerStatus) {
+    fn remove_symptoms(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses.retain(|diagnosis| {
             diagnosis.kind.rank() > Rank::Symptom || !diagnosis.is_between(self.own, index)
@@ -150,7 +152,7 @@ impl ClusterView {
     }
 
     /// Removes the report that no Alertmanager listens at a peer, because one has started since.
-    fn drop_refusal(&mut self, peer: &PeerStatus) {
+    fn remove_no_alertmanager(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses
             .retain(|diagnosis| diagnosis.kind != Cause::NoAlertmanager || diagnosis.at != [index]);
@@ -158,7 +160,7 @@ impl ClusterView {
 
     /// Adds a cause that a probe has found at a peer, unless the peer already has a diagnosis of
     /// the same or a higher rank.
-    fn suspect(&mut self, peer: &PeerStatus, cause: Cause) {
+    fn add_diagnosis(&mut self, peer: &PeerStatus, cause: Cause) {
         let Some(index) = self.index(peer) else { return };
         // `NoAlertmanager` does not count: it may be about this machine, and would then not explain
         // how the peer has replied.
@@ -189,12 +191,13 @@ impl ClusterView {
 }
 
 /// Returns a cluster of the peers in a status.
-fn without_reports(status: &Status) -> ClusterState {
-    let machines = status.peers.iter().map(|peer| unreported(&peer.name, &peer.public_key));
+fn cluster_without_reports(status: &Status) -> ClusterState {
+    let machines =
+        status.peers.iter().map(|peer| machine_without_report(&peer.name, &peer.public_key));
     Cluster { machines: machines.collect() }.into()
 }
 
-fn unreported(name: &Option<String>, public_key: &str) -> Machine {
+fn machine_without_report(name: &Option<String>, public_key: &str) -> Machine {
     Machine { name: name.clone(), public_key: public_key.to_owned(), through: None, report: None }
 }
 
@@ -214,7 +217,10 @@ fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Statu
     }
 
     let own = configured.and_then(|own| own.block).unwrap_or_default().min(machines.len());
-    machines.insert(own, unreported(&status.interface.machine, &status.interface.public_key));
+    machines.insert(
+        own,
+        machine_without_report(&status.interface.machine, &status.interface.public_key),
+    );
     own
 }
 

@@ -61,7 +61,7 @@ struct CountedDrop {
 }
 
 /// The verdict of a chain on a packet.
-enum Fate<'a> {
+enum ChainVerdict<'a> {
     Accepted,
     /// A rule of this chain drops it for its address.
     Dropped(&'a Chain, &'a Rule),
@@ -115,10 +115,11 @@ impl Ruleset {
             Direction::In => ["prerouting", "input"],
             Direction::Out => ["output", "postrouting"],
         };
-        for table in self.0.iter().filter(|table| table.sees_tunnel()) {
+        for table in self.0.iter().filter(|table| table.applies_to_tun()) {
             for chain in &table.chains {
                 if chain.hook.as_deref().is_some_and(|hook| hooks.contains(&hook))
-                    && let Some(Fate::Dropped(chain, rule)) = table.follow(chain, packet, 0)
+                    && let Some(ChainVerdict::Dropped(chain, rule)) =
+                        table.evaluate(chain, packet, 0)
                 {
                     return Some((&chain.name, &rule.text));
                 }
@@ -133,7 +134,7 @@ impl Ruleset {
         let iptables_chain = direction.hook().to_uppercase();
         let is_native = |table: &&Table| {
             table.family == "inet"
-                || table.sees_tunnel()
+                || table.applies_to_tun()
                     && table.chains.iter().all(|chain| chain.name != iptables_chain)
         };
         let can_drop = |table: &&Table| table.chains.iter().any(Chain::can_drop);
@@ -154,32 +155,32 @@ impl Ruleset {
 
 impl Table {
     /// Returns true if the packets of a TUN device pass this table.
-    fn sees_tunnel(&self) -> bool {
+    fn applies_to_tun(&self) -> bool {
         ["ip", "ip6", "inet"].contains(&self.family.as_str())
     }
 
     /// Follows a packet through a chain. Returns `None` if it leaves the chain undecided.
-    fn follow<'a>(
+    fn evaluate<'a>(
         &'a self,
         chain: &'a Chain,
         packet: &Packet<'_>,
         depth: usize,
-    ) -> Option<Fate<'a>> {
+    ) -> Option<ChainVerdict<'a>> {
         for rule in &chain.rules {
             let words: Vec<_> = rule.words.iter().map(String::as_str).collect();
-            let names_address = words.iter().any(|word| matches!(*word, "saddr" | "daddr"));
-            match verdict(&words, packet) {
-                Some(["accept", ..]) => return Some(Fate::Accepted),
+            let has_address_condition = words.iter().any(|word| matches!(*word, "saddr" | "daddr"));
+            match match_conditions(&words, packet) {
+                Some(["accept", ..]) => return Some(ChainVerdict::Accepted),
                 Some(["return", ..]) => return None,
-                Some(["drop" | "reject", ..]) if names_address => {
-                    return Some(Fate::Dropped(chain, rule));
+                Some(["drop" | "reject", ..]) if has_address_condition => {
+                    return Some(ChainVerdict::Dropped(chain, rule));
                 }
                 Some([verb @ ("jump" | "goto"), name, ..]) if depth < MAX_DEPTH => {
                     let next = self.chains.iter().find(|next| next.name == *name);
-                    let fate = next.and_then(|next| self.follow(next, packet, depth + 1));
+                    let verdict = next.and_then(|next| self.evaluate(next, packet, depth + 1));
                     // A packet does not come back from a goto.
-                    if fate.is_some() || *verb == "goto" {
-                        return fate;
+                    if verdict.is_some() || *verb == "goto" {
+                        return verdict;
                     }
                 }
                 _ => {}
@@ -209,20 +210,20 @@ fn is_drop(word: &str) -> bool {
 }
 
 /// Returns the words after a rule's conditions, if the packet meets all of those.
-fn verdict<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a str]> {
+fn match_conditions<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a str]> {
     let interface =
         if packet.direction == Direction::In { ["iifname", "iif"] } else { ["oifname", "oif"] };
     let family = if packet.source.is_ipv4() { "ip" } else { "ip6" };
     loop {
         let (is_match, rest): (&dyn Fn(&str) -> bool, _) = match words {
             [ip, "saddr", rest @ ..] if *ip == family => {
-                (&|value| covers(value, packet.source), rest)
+                (&|value| matches_address(value, packet.source), rest)
             }
             [ip, "daddr", rest @ ..] if *ip == family => {
-                (&|value| covers(value, packet.destination), rest)
+                (&|value| matches_address(value, packet.destination), rest)
             }
             [name, rest @ ..] if interface.contains(name) => {
-                (&|value| names(value, packet.interface), rest)
+                (&|value| matches_interface(value, packet.interface), rest)
             }
             ["tcp" | "th", "dport", rest @ ..] => (&|value| in_range(value, packet.port), rest),
             ["meta", "l4proto", rest @ ..] | ["ip", "protocol", rest @ ..] => {
@@ -256,7 +257,7 @@ fn is_address(value: &str) -> bool {
 }
 
 /// Returns true if an address, a prefix or a range has this address.
-fn covers(value: &str, address: IpAddr) -> bool {
+fn matches_address(value: &str, address: IpAddr) -> bool {
     value.parse().is_ok_and(|prefix: IpNet| prefix.contains(&address)) || in_range(value, address)
 }
 
@@ -266,7 +267,7 @@ fn in_range<T: std::str::FromStr + PartialOrd>(value: &str, item: T) -> bool {
     first.parse().is_ok_and(|first: T| first <= item) && last.parse().is_ok_and(|last| item <= last)
 }
 
-fn names(pattern: &str, interface: &str) -> bool {
+fn matches_interface(pattern: &str, interface: &str) -> bool {
     pattern
         .strip_suffix(['*', '+'])
         .map_or(pattern == interface, |prefix| interface.starts_with(prefix))
@@ -305,7 +306,7 @@ fn nft_rule(line: &str, table: &str) -> Rule {
         let (_, elements) = set.split("\n\t}").next()?.split_once("elements = {")?;
         Some(elements.split('}').next()?.replace(|c: char| c.is_whitespace() || c == '"', ""))
     };
-    let mut words = split(&text.replace("{ ", "").replace(" }", "").replace(", ", ","));
+    let mut words = split_words(&text.replace("{ ", "").replace(" }", "").replace(", ", ","));
     for word in &mut words {
         if let Some(elements) = word.strip_prefix('@').and_then(elements) {
             *word = elements;
@@ -325,7 +326,7 @@ fn counted_drop(conditions: &str, counter: &str) -> Option<CountedDrop> {
 fn iptables_chains(table: &str, family: &str) -> Vec<Chain> {
     let mut chains = Vec::<Chain>::new();
     for line in table.lines() {
-        match &split(line)[..] {
+        match &split_words(line)[..] {
             [name, ..] if name.starts_with(':') => {
                 let name = name.trim_start_matches(':').to_owned();
                 // A built-in chain has the name of its hook.
@@ -333,7 +334,7 @@ fn iptables_chains(table: &str, family: &str) -> Vec<Chain> {
             }
             [append, name, options @ ..] if append == "-A" => {
                 if let Some(chain) = chains.iter_mut().find(|chain| chain.name == *name) {
-                    let words = translate(options, family);
+                    let words = iptables_to_nft(options, family);
                     chain.rules.push(Rule { text: line.to_owned(), words, counted_drop: None });
                 }
             }
@@ -344,7 +345,7 @@ fn iptables_chains(table: &str, family: &str) -> Vec<Chain> {
 }
 
 /// Translates the options of an iptables rule into the words of nft(8). An unknown option stays.
-fn translate(mut options: &[String], family: &str) -> Vec<String> {
+fn iptables_to_nft(mut options: &[String], family: &str) -> Vec<String> {
     let mut words = Vec::new();
     loop {
         let is_negated = options.first().is_some_and(|option| option == "!");
@@ -369,7 +370,7 @@ fn translate(mut options: &[String], family: &str) -> Vec<String> {
 }
 
 /// Splits a line at the spaces outside of double quotes, and removes those quotes.
-fn split(line: &str) -> Vec<String> {
+fn split_words(line: &str) -> Vec<String> {
     let mut is_quoted = false;
     let words = line.split(|c| {
         is_quoted ^= c == '"';
