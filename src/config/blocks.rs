@@ -177,8 +177,9 @@ fn compare_names(blocks: &[Block<'_>]) {
 
 fn compare_keys(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
-        for (place, (at, key)) in block.public_keys.iter().enumerate() {
-            let is_twice = block.public_keys.iter().take(place).any(|(_, earlier)| earlier == key);
+        for (key_index, (at, key)) in block.public_keys.iter().enumerate() {
+            let is_twice =
+                block.public_keys.iter().take(key_index).any(|(_, earlier)| earlier == key);
             let error = match blocks.iter().take(index).find(|other| other.has_key(key)) {
                 Some(other) => ValueError::new(format!("same as that of {other}")).hint(SAME_KEY),
                 None if is_twice => ValueError::new("the same key twice")
@@ -267,16 +268,16 @@ pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, liste
         _ => listen_port,
     };
 
-    if let Some((at, PeerEndpoint { port: other, .. })) =
+    if let Some((at, PeerEndpoint { port: endpoint_port, .. })) =
         by_udp.find(|(_, endpoint)| endpoint.port != port)
     {
         let warning = match listen_port {
             0 => ValueError::new(format!(
-                "peers send to port {other}, but this machine receives on {port}, the first port"
+                "peers send to port {endpoint_port}, but this machine receives on {port}, the first port"
             ))
             .hint("give all of them one port, unless a router forwards one to the other"),
             _ => ValueError::new(format!(
-                "peers send to port {other}, but this machine has listen_port = {port}"
+                "peers send to port {endpoint_port}, but this machine has listen_port = {port}"
             ))
             .hint("remove listen_port, unless a router forwards one port to the other"),
         };
@@ -284,7 +285,7 @@ pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, liste
     }
 
     if block.endpoints.is_empty() {
-        let others = blocks.iter().enumerate().filter(|(at, _)| *at != own);
+        let others = blocks.iter().enumerate().filter(|(index, _)| *index != own);
         for (_, other) in others.filter(|(_, other)| other.endpoints.is_empty()) {
             let problem =
                 format!("{other} has none, and neither has this machine, so they cannot connect");

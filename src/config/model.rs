@@ -94,7 +94,7 @@ impl Config {
     /// Narrows the configuration to the machine with these overlay addresses, as a running hushwire
     /// reports them. This finds the machine without reading its private key.
     pub(crate) fn for_addresses(&self, own: &[IpNet]) -> Self {
-        let is_own = |peer: &Peer| own.iter().any(|it| self.address_of(peer) == Some(it.addr()));
+        let is_own = |peer: &Peer| own.iter().any(|net| self.address_of(peer) == Some(net.addr()));
         self.clone().for_block(self.peers.iter().position(is_own))
     }
 

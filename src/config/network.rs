@@ -38,7 +38,7 @@ pub fn around(addresses: impl IntoIterator<Item = IpNet>, others: &[IpAddr]) -> 
 pub fn line(networks: &[IpNet]) -> String {
     let quoted: Vec<_> = networks.iter().map(|network| format!("\"{network}\"")).collect();
     match &quoted[..] {
-        [one] => format!("network = {one}"),
+        [network] => format!("network = {network}"),
         all => format!("network = [{}]", all.join(", ")),
     }
 }

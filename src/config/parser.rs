@@ -293,9 +293,9 @@ fn ports(value: &DeValue<'_>) -> Result<Vec<u16>, ValueError> {
         Some(list) if list.is_empty() => {
             Err(ValueError::new("this list is empty").allowed("a port, or a list: [9094, 9095]"))
         }
-        Some(list) => list.iter().map(|one| port(one.get_ref())).collect(),
+        Some(list) => list.iter().map(|item| port(item.get_ref())).collect(),
         None => match value.as_str().filter(|text| text.contains(',')) {
-            Some(text) => text.split(',').map(|one| port(&DeValue::String(one.into()))).collect(),
+            Some(text) => text.split(',').map(|part| port(&DeValue::String(part.into()))).collect(),
             None => port(value).map(|port| vec![port]),
         }
         .map_err(|error| error.hint(HINT)),

@@ -144,7 +144,7 @@ impl<'a> Section<'a> {
     ) -> Option<Vec<(usize, T)>> {
         let at = self.place(key).unwrap_or_default();
         let list = self.read(key, |value| match value.as_array() {
-            Some(list) => Ok(list.iter().map(|one| (one.span().start, one.get_ref())).collect()),
+            Some(list) => Ok(list.iter().map(|item| (item.span().start, item.get_ref())).collect()),
             None if value.is_str() => Ok(vec![(at, value)]),
             None => Err(wrong_type(value, "text in quotes, or a list: [\"…\", \"…\"]")),
         })?;
@@ -230,13 +230,13 @@ impl<'a> Section<'a> {
 }
 
 /// Returns true for a misspelling or a substring: `port` can mean `listen_port`.
-fn is_similar(one: &str, other: &str) -> bool {
+fn is_similar(given: &str, known: &str) -> bool {
     // Ignore case and separators, so that wg-quick's `ListenPort` matches `listen_port`.
-    let [one, other] = [one, other].map(|key| key.replace(['_', '-'], "").to_lowercase());
+    let [given, known] = [given, known].map(|key| key.replace(['_', '-'], "").to_lowercase());
 
-    let shorter = one.len().min(other.len());
-    let is_part = one.contains(&other) || other.contains(&one);
-    strsim::osa_distance(&one, &other) <= shorter / 4 || is_part && shorter > 2
+    let shorter = given.len().min(known.len());
+    let is_substring = given.contains(&known) || known.contains(&given);
+    strsim::osa_distance(&given, &known) <= shorter / 4 || is_substring && shorter > 2
 }
 
 /// Reads a string. Surrounding whitespace is trimmed, and a number needs no quotes.

@@ -38,7 +38,7 @@ fn values(value: &DeValue<'_>) -> Vec<String> {
         DeValue::Array(list) => list.iter().flat_map(|item| values(item.get_ref())).collect(),
         DeValue::Table(inner) => vec![table(inner)],
         DeValue::String(text) => {
-            text.split(',').map(plain_value).filter(|it| !it.is_empty()).map(scalar).collect()
+            text.split(',').map(plain_value).filter(|part| !part.is_empty()).map(scalar).collect()
         }
         DeValue::Integer(number) => {
             let number = i64::from_str_radix(number.as_str(), number.radix());
@@ -54,7 +54,10 @@ fn values(value: &DeValue<'_>) -> Vec<String> {
 fn scalar(text: String) -> String {
     let number = text.strip_prefix("0x").and_then(|digits| i64::from_str_radix(digits, 16).ok());
     let boolean = text.to_lowercase().parse::<bool>().ok();
-    number.map(|it| it.to_string()).or(boolean.map(|it| it.to_string())).unwrap_or(text)
+    number
+        .map(|number| number.to_string())
+        .or(boolean.map(|boolean| boolean.to_string()))
+        .unwrap_or(text)
 }
 
 #[cfg(test)]

@@ -292,8 +292,12 @@ fn oversight(given: &str) -> Option<String> {
 
     // Point out a non-ASCII character, which may look like a Latin letter. Skip paths, where such
     // characters are legitimate.
-    let other = given.chars().find(|c| !c.is_ascii()).filter(|_| !given.contains('/'))?;
-    Some(format!("{} is the character U+{:04X}", quoted(&other.to_string()), u32::from(other)))
+    let non_ascii = given.chars().find(|c| !c.is_ascii()).filter(|_| !given.contains('/'))?;
+    Some(format!(
+        "{} is the character U+{:04X}",
+        quoted(&non_ascii.to_string()),
+        u32::from(non_ascii)
+    ))
 }
 
 #[cfg(test)]
