@@ -241,7 +241,7 @@ fn add_peers(status: &DaemonState, out: &mut Families) {
         "hushwire_peer_trouble",
         "Whether this is the known reason why packets of the peer are lost.",
         peers.iter().flat_map(|peer| {
-            let present = status.symptom(peer).map(|it| (it.cause, it.side));
+            let present = status.symptom(peer).map(|symptom| (symptom.cause, symptom.side));
             Cause::TROUBLES.iter().map(move |&(cause, side, label)| {
                 let value = f64::from(present == Some((cause, side)));
                 ([("peer", peer.label()), ("trouble", label)], value)

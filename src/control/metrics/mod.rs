@@ -96,8 +96,8 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
     // The socket being replaced may have the same port, as when 127.0.0.1:9586 changes to :9586.
     // Set SO_REUSEPORT on both, so that the bind succeeds. A port of another process still counts
     // as in use, because its socket lacks the option.
-    let same_port =
-        present.filter(|it| it.local_addr().is_ok_and(|at| at.port() == address.port()));
+    let same_port = present
+        .filter(|present| present.local_addr().is_ok_and(|local| local.port() == address.port()));
     if let Some(present) = same_port {
         sockopt::set_socket_reuseport(present, true)?;
         sockopt::set_socket_reuseport(&socket, true)?;

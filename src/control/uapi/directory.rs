@@ -52,7 +52,7 @@ pub(crate) fn is_served(path: &Path) -> bool {
         Ok(()) | Err(Errno::AGAIN) => true,
         // We may not connect to the socket of the service's user. But that socket has a second hard
         // link for as long as the service runs.
-        Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|found| found.nlink() > 1),
+        Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|metadata| metadata.nlink() > 1),
         Err(_) => false,
     }
 }
@@ -84,6 +84,8 @@ pub(super) fn bind_path(path: &Path) -> PathBuf {
 /// Returns the control sockets in a directory; none if the directory is missing or unreadable.
 pub(crate) fn sockets_in(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    let sockets = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_socket()));
-    sockets.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|it| it == "sock"))
+    let sockets = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket()));
+    sockets
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "sock"))
 }

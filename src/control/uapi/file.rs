@@ -69,7 +69,7 @@ fn tmpfs_fix(deployment: &Deployment) -> String {
 /// has dropped the capability to bypass file permissions.
 fn fix_for_denial(path: &Path, deployment: &Deployment) -> String {
     let (directory, user) = (path.parent().unwrap_or(path), geteuid());
-    match fs::metadata(directory).map(|found| found.uid()) {
+    match fs::metadata(directory).map(|metadata| metadata.uid()) {
         Ok(owner) if owner == user.as_raw() => {
             format!("run `chmod u+rwx {}`", shell::quote(directory))
         }
@@ -120,7 +120,7 @@ pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListe
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(system(error)),
-        Ok(found) if !found.file_type().is_socket() => {
+        Ok(metadata) if !metadata.file_type().is_socket() => {
             return Err(BindError::NotASocket(path.to_owned()));
         }
         Ok(_) if is_served(path) => return Err(BindError::InUse(path.to_owned())),
