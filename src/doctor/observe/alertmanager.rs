@@ -51,7 +51,7 @@ pub(super) fn inspect(
     let mut process = None;
 
     let entered = match Inspector::new(facts, status, netns) {
-        Some(inspector) => inspector.look_inside().map(|mut inside| {
+        Some(inspector) => inspector.inspect_in_netns().map(|mut inside| {
             process = inside.observed.process.filter(Process::is_alertmanager);
             found.member = Some(inspector.describe(&inside));
             found.launch = inside.launch.take();
@@ -149,7 +149,7 @@ struct Inspector<'a> {
 }
 
 /// The observations that are possible only in the interface's network namespace.
-struct Inside {
+struct NetnsObservations {
     observed: Observed,
     /// The listening sockets, without those of other clusters.
     listeners: Vec<Listener>,
@@ -175,7 +175,7 @@ impl<'a> Inspector<'a> {
         Some(Self { facts, config, interface, netns, overlay, own })
     }
 
-    fn look_inside(&self) -> io::Result<Inside> {
+    fn inspect_in_netns(&self) -> io::Result<NetnsObservations> {
         let Self { facts, overlay, own, .. } = self;
         self.netns.inside(|| {
             let mut observed = Observed::at(overlay, own.port());
@@ -192,13 +192,15 @@ impl<'a> Inspector<'a> {
             }
 
             // A program that gossips on the overlay address is the member, whatever its name.
-            let on_own = observed.listeners.iter().filter(|socket| socket.address == *own).count();
+            let sockets_on_own =
+                observed.listeners.iter().filter(|socket| socket.address == *own).count();
             let holder = PortHolder::find(&observed.listeners, *own, |process| {
-                on_own > 1 || port_holder::may_be_member(process, &observed.listeners, own.port())
+                sockets_on_own > 1
+                    || port_holder::may_be_member(process, &observed.listeners, own.port())
             });
 
             let mut listeners = observed.listeners.clone();
-            if on_own > 0 {
+            if sockets_on_own > 0 {
                 sockets::remove_other_clusters(&mut listeners, *own, observed.process);
             }
             let outdated = listeners
@@ -212,11 +214,19 @@ impl<'a> Inspector<'a> {
             let label =
                 observed.label().or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
             let listed = observed.members(&label);
-            Inside { observed, listeners, outdated, label, listed, launch: launch(facts), holder }
+            NetnsObservations {
+                observed,
+                listeners,
+                outdated,
+                label,
+                listed,
+                launch: launch(facts),
+                holder,
+            }
         })
     }
 
-    fn describe(&self, inside: &Inside) -> Member {
+    fn describe(&self, inside: &NetnsObservations) -> Member {
         let (on_overlay, outside): (Vec<_>, Vec<_>) =
             self.gossip_sockets(inside).into_iter().partition(|socket| self.is_in_overlay(socket));
         let is_listening = on_overlay.iter().any(|socket| socket.address.port() == self.own.port());
@@ -231,7 +241,7 @@ impl<'a> Inspector<'a> {
             starter::find(deployment, self.interface, self.netns)
         };
 
-        let Inside { observed, label, listed, outdated, .. } = inside;
+        let NetnsObservations { observed, label, listed, outdated, .. } = inside;
         let open_port = |socket: &Listener| OpenPort {
             address: socket.address,
             program: socket.process.map(|process| process.name()),
@@ -260,7 +270,7 @@ impl<'a> Inspector<'a> {
 
     /// Returns the sockets on a gossip port that other machines can reach, in both hushwire's and
     /// the interface's namespace.
-    fn gossip_sockets(&self, inside: &Inside) -> Vec<Listener> {
+    fn gossip_sockets(&self, inside: &NetnsObservations) -> Vec<Listener> {
         let mut all = inside.listeners.clone();
         let has_member = all.iter().any(|socket| socket.address == self.own);
 
@@ -281,8 +291,8 @@ impl<'a> Inspector<'a> {
         all
     }
 
-    fn state(&self, inside: &Inside, is_listening: bool, starter: &Starter) -> State {
-        let Inside { observed, holder, launch, listed, .. } = inside;
+    fn state(&self, inside: &NetnsObservations, is_listening: bool, starter: &Starter) -> State {
+        let NetnsObservations { observed, holder, launch, listed, .. } = inside;
         let deployment = &self.facts.deployment;
         let next_step = || {
             let fix = || launcher::fix(deployment, starter);

@@ -32,17 +32,17 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
     // systemd holds the TUN and the UDP sockets between two starts of the service, which is no
     // conflict.
-    let is_stored = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
+    let is_held_by_systemd = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
 
     let mut found = Vec::new();
-    found.extend(taken_name.filter(|_| !is_stored).map(from_error));
-    found.extend(ipv6(config).map(from_error));
-    found.extend(namespace(config));
-    if !is_stored && interface.is_none_or(|running| running.listen_port != listen_port) {
-        found.extend(port(listen_port).map(Warning::other));
+    found.extend(taken_name.filter(|_| !is_held_by_systemd).map(from_error));
+    found.extend(ipv6_error(config).map(from_error));
+    found.extend(namespace_conflict(config));
+    if !is_held_by_systemd && interface.is_none_or(|running| running.listen_port != listen_port) {
+        found.extend(udp_port_error(listen_port).map(Warning::other));
     }
-    found.extend(metrics(config, running));
-    found.extend(tcp(config, running));
+    found.extend(metrics_conflict(config, running));
+    found.extend(tcp_conflicts(config, running));
 
     let mut own_names = vec![name.clone()];
     own_names.extend(interface.map(|running| running.name.clone()));
@@ -64,12 +64,12 @@ fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
 }
 
 /// Returns a conflict if the configured namespace is missing. A permission error does not count.
-fn namespace(config: &Config) -> Option<Warning> {
+fn namespace_conflict(config: &Config) -> Option<Warning> {
     match config.interface.netns.as_ref()? {
         Netns::At(path) => {
             let error = Namespace::open(path).err()?;
-            let is_known = error.kind() != io::ErrorKind::PermissionDenied;
-            is_known
+            let is_conclusive = error.kind() != io::ErrorKind::PermissionDenied;
+            is_conclusive
                 .then(|| Warning::other(Error::Namespace { path: path.clone(), error }.to_string()))
         }
         Netns::Process(number) => engine::find_process(*number).err().map(Warning::other),
@@ -81,7 +81,7 @@ fn namespace(config: &Config) -> Option<Warning> {
 }
 
 /// Returns an error if the interface would have no address, because IPv6 is disabled.
-fn ipv6(config: &Config) -> Option<Error> {
+fn ipv6_error(config: &Config) -> Option<Error> {
     let interface = &config.interface;
     let network = *interface.address.first()?;
     let is_elsewhere = interface.netns.is_some() || config.docker_plugin;
@@ -100,7 +100,7 @@ fn ipv6(config: &Config) -> Option<Error> {
 }
 
 /// Returns the conflict if a process other than the running hushwire holds the metrics port.
-fn metrics(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
+fn metrics_conflict(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
     let address = config.metrics?;
     // Test the port by binding it. The socket is closed again at once.
     let error = metrics::listen(address, None).err()?;
@@ -110,7 +110,7 @@ fn metrics(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
 }
 
 /// Returns a conflict for each TCP fallback port that another process holds.
-fn tcp(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
+fn tcp_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
     let conflict = |port: &u16| {
         let error = tcp::listen(*port, 0).err()?;
         is_taken(&error, *port, running)
@@ -142,7 +142,7 @@ fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool
     ![running.pid, running.worker_pid, parent].contains(&owner.pid)
 }
 
-fn port(port: u16) -> Option<String> {
+fn udp_port_error(port: u16) -> Option<String> {
     // Test the port by binding it. The sockets are closed again at once.
     let error = Udp::bind(port, 0).err()?;
     (error.kind() == io::ErrorKind::AddrInUse).then(|| error.to_string())

@@ -44,7 +44,7 @@ pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Containers {
         return found;
     }
 
-    if let Err(error) = ask_docker(facts, config, is_missing, &mut found) {
+    if let Err(error) = query_docker(facts, config, is_missing, &mut found) {
         found.stored_self_references = volumes_from::stored_self_references();
 
         let shows_conflicts = facts.status().is_some() || found.missing_drop_in.is_none();
@@ -82,7 +82,7 @@ fn unusable_socket(config: &Config) -> Option<UnusableSocket> {
     Some(UnusableSocket { unit: unit.name, path: container.socket.clone(), reason })
 }
 
-fn ask_docker(
+fn query_docker(
     facts: &Facts,
     config: &Config,
     is_missing: bool,
@@ -187,6 +187,6 @@ fn example_configuration(member: &Inspected, docker: &Docker<'_>) -> Option<Path
         .any(|name| member.image_name().ends_with(name));
     let file = details.resolve(&member.flags()?.value("--config.file")?);
     // Docker does not list the configs of a Swarm task among its mounts.
-    let is_own = is_stock && !details.is_swarm_task() && details.mount_of(&file).is_none();
-    (is_own && docker.has_changed(details, &file) == Ok(false)).then_some(file)
+    let is_from_image = is_stock && !details.is_swarm_task() && details.mount_of(&file).is_none();
+    (is_from_image && docker.has_changed(details, &file) == Ok(false)).then_some(file)
 }

@@ -43,11 +43,11 @@ fn inspect(
     mounts: &[Mount],
     access: fn(&MemberFiles, &Path, &[Mount]) -> Option<Access>,
 ) -> Files {
-    let storage = within(files, mounts, move |files, mounts| {
+    let storage = with_timeout(files, mounts, move |files, mounts| {
         let path = files.storage()?;
         Some(Storage { access: access(files, &path, mounts)?, path })
     });
-    let replaced = within(files, mounts, |files, mounts| {
+    let replaced = with_timeout(files, mounts, |files, mounts| {
         files.configuration().filter(|path| is_replaced(files, path, mounts))
     });
     Files {
@@ -59,7 +59,7 @@ fn inspect(
 }
 
 /// Runs a probe. Returns `None` if it hangs, as on a dead file server.
-fn within<T: Send + 'static>(
+fn with_timeout<T: Send + 'static>(
     files: &MemberFiles,
     mounts: &[Mount],
     probe: impl FnOnce(&MemberFiles, &[Mount]) -> T + Send + 'static,
@@ -99,7 +99,7 @@ fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option
     let held = member.capabilities()?;
     let is_root = member.uid() == Some(0) && !member.is_in_other_userns();
     let assumed = if is_root { held } else { CapabilitySet::empty() };
-    let is_exact =
+    let is_conclusive =
         is_root || !held.intersects(CapabilitySet::DAC_OVERRIDE | CapabilitySet::DAC_READ_SEARCH);
 
     let ids = member.credentials()?;
@@ -109,13 +109,13 @@ fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option
             Some(Access::ReadOnly { is_in_container: member.other_container().is_some() })
         }
         Err(Errno::ACCESS) if is_root => Some(Access::DeniedToRoot),
-        Err(Errno::ACCESS) if is_exact => denial(member, path, mounts),
+        Err(Errno::ACCESS) if is_conclusive => describe_denial(member, path, mounts),
         Err(_) => None,
     }
 }
 
 /// Describes a storage that a user other than root may not write.
-fn denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Access> {
+fn describe_denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Access> {
     let uid = member.uid()?;
     let path = member.absolute(path)?;
     let on_host = match member.other_container() {

@@ -75,8 +75,9 @@ impl Listings {
     fn read(is_ipv4: bool) -> Self {
         // The plain command is one of two back ends, and the other may have rules too.
         let plain = if is_ipv4 { "iptables" } else { "ip6tables" };
-        let other = if output(plain, &["--version"]).contains("legacy") { "nft" } else { "legacy" };
-        let iptables = [plain.to_owned(), format!("{plain}-{other}")].map(|command| {
+        let other_back_end =
+            if output(plain, &["--version"]).contains("legacy") { "nft" } else { "legacy" };
+        let iptables = [plain.to_owned(), format!("{plain}-{other_back_end}")].map(|command| {
             // Unlike `iptables -S`, this loads no kernel module.
             let saved = output(&format!("{command}-save"), &[]);
             IptablesListing { command, saved }
@@ -119,13 +120,13 @@ fn front_end(direction: Direction) -> Option<Tool> {
 fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Firewall> {
     let (_, from_filter) = saved.split_once("*filter\n")?;
     let table = from_filter.split("\nCOMMIT").next()?;
-    let hooked = direction.hook().to_uppercase();
-    let mut denies_by_default = table.contains(&format!(":{hooked} DROP"));
+    let base_chain = direction.hook().to_uppercase();
+    let mut denies_by_default = table.contains(&format!(":{base_chain} DROP"));
     let mut drops = denies_by_default;
 
-    let mut reached = vec![hooked.as_str()];
+    let mut reachable_chains = vec![base_chain.as_str()];
     let mut next = 0;
-    while let Some(name) = reached.get(next) {
+    while let Some(name) = reachable_chains.get(next) {
         let prefix = format!("-A {name}");
         for rule in table.lines().filter_map(|line| line.strip_prefix(&prefix)) {
             let jump = rule.rsplit_once(" -j ").or_else(|| rule.rsplit_once(" -g "));
@@ -137,7 +138,7 @@ fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Fir
                     drops = true;
                     denies_by_default |= conditions.is_empty();
                 }
-                target if !reached.contains(&target) => reached.push(target),
+                target if !reachable_chains.contains(&target) => reachable_chains.push(target),
                 _ => {}
             }
         }

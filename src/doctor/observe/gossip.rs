@@ -92,10 +92,10 @@ fn roll_call(
     for PeerProbe { peer, .. } in peers {
         let name = peer.label().to_owned();
         let address = facts.overlay_address(peer).map(|ip| SocketAddr::new(ip, member.own.port()));
-        let is_peers = |address: &SocketAddr| {
+        let belongs_to_peer = |address: &SocketAddr| {
             peer.allowed_ips.iter().any(|prefix| prefix.contains(&address.ip()))
         };
-        if listed.iter().any(|(address, _)| is_peers(address)) {
+        if listed.iter().any(|(address, _)| belongs_to_peer(address)) {
             roll_call.present.push(name.clone());
             present.extend(address.map(|address| (name, address)));
         } else {

@@ -77,7 +77,8 @@ pub(super) fn running(facts: &Facts, status: &Status, keys: Option<&Keys>) -> Ho
         }
     }
     if host.is_driver && !status.interface.attached {
-        let reason = ask_docker().unwrap_or_else(|error| IdleDriver::Unknown(error.to_string()));
+        let reason =
+            idle_driver_reason().unwrap_or_else(|error| IdleDriver::Unknown(error.to_string()));
         host.idle_driver = Some(reason);
     }
     host
@@ -171,7 +172,7 @@ fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
 }
 
 /// Asks Docker why no container is on a network of the driver.
-fn ask_docker() -> io::Result<IdleDriver> {
+fn idle_driver_reason() -> io::Result<IdleDriver> {
     if !docker::is_running() {
         return Ok(IdleDriver::DockerStopped);
     }

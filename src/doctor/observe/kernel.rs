@@ -23,7 +23,7 @@ const WINDOW: Duration = Duration::from_millis(2500);
 const DROP_THRESHOLD: u64 = 2;
 
 /// The counters as nstat(8) names them.
-const NAMED: &[(&str, Cause, Scope)] = &[
+const NSTAT_COUNTERS: &[(&str, Cause, Scope)] = &[
     ("TcpExtIPReversePathFilter", Cause::ReversePathFilter, Scope::Inbound),
     ("UdpInCsumErrors", Cause::BadChecksums, Scope::Inbound),
     ("Udp6InCsumErrors", Cause::BadChecksums, Scope::Inbound),
@@ -77,8 +77,8 @@ impl DropCounters {
         };
 
         let text = ["snmp", "netstat", "snmp6", "xfrm_stat"].map(read_net).concat();
-        let named = parse_named(&text);
-        for &(name, cause, scope) in NAMED {
+        let named = parse_counters(&text);
+        for &(name, cause, scope) in NSTAT_COUNTERS {
             add(cause, name, scope, None, named.get(name).copied().unwrap_or(0));
         }
 
@@ -90,12 +90,12 @@ impl DropCounters {
         let port = status.interface.listen_port.to_string();
         let rules = Ruleset::from_nft(&output("nft", &["--terse", "list", "ruleset"]));
         for (rule, packets) in rules.counted_drops() {
-            let names = |word: &str| rule.split([' ', ',']).any(|token| token == word);
-            let is_named = |peer: &&PeerStatus| {
-                peer.endpoint.is_some_and(|endpoint| names(&endpoint.ip().to_string()))
+            let mentions = |word: &str| rule.split([' ', ',']).any(|token| token == word);
+            let is_mentioned = |peer: &&PeerStatus| {
+                peer.endpoint.is_some_and(|endpoint| mentions(&endpoint.ip().to_string()))
             };
-            let peer = status.peers.iter().find(is_named);
-            if peer.is_some() || names(&port) {
+            let peer = status.peers.iter().find(is_mentioned);
+            if peer.is_some() || mentions(&port) {
                 add(Cause::DropRule, &format!("`{rule}`"), Scope::Any, peer, packets);
             }
         }
@@ -160,7 +160,7 @@ pub(super) fn read_net(file: &str) -> String {
 
 /// Parses both formats of `/proc/net`: a line of names and a line of values with the same prefix,
 /// or `name value`.
-fn parse_named(text: &str) -> BTreeMap<String, u64> {
+fn parse_counters(text: &str) -> BTreeMap<String, u64> {
     let mut values = BTreeMap::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
@@ -204,7 +204,7 @@ mod tests {
             "Udp: InErrors InCsumErrors\nUdp: 7 3\nTcp: MaxConn\nTcp: -1\nXfrmInPolBlock    \t5\n";
         let expected = [("UdpInCsumErrors", 3), ("UdpInErrors", 7), ("XfrmInPolBlock", 5)];
         assert_eq!(
-            parse_named(text),
+            parse_counters(text),
             expected.map(|(name, value)| (name.to_owned(), value)).into()
         );
         assert_eq!(conntrack_drops("entries drop early_drop\n0f 0a 01\n0f 10 01\n"), 26);

@@ -152,7 +152,7 @@ impl Prober<'_> {
         match self.pings.wait() {
             _ if !self.may_ping(peer) => Err(NoPings::Filtered),
             Ok(all) => all.get(&address).copied().ok_or(NoPings::Failed("no ping was sent".into())),
-            Err(error) => Err(why_no_pings(error)),
+            Err(error) => Err(classify_ping_error(error)),
         }
     }
 
@@ -185,7 +185,7 @@ impl Prober<'_> {
     }
 }
 
-fn why_no_pings(error: &io::Error) -> NoPings {
+fn classify_ping_error(error: &io::Error) -> NoPings {
     if error.kind() == ErrorKind::PermissionDenied {
         NoPings::Denied
     } else if OverlayNetns::may_return(error) {
@@ -203,8 +203,8 @@ mod tests {
 
     #[test]
     fn privileges_are_blamed_only_for_a_permission_error() {
-        let says = |errno: Errno, words| matches!(why_no_pings(&errno.into()), NoPings::Failed(reason) if reason.contains(words));
-        assert_eq!(why_no_pings(&Errno::ACCESS.into()), NoPings::Denied);
+        let says = |errno: Errno, words| matches!(classify_ping_error(&errno.into()), NoPings::Failed(reason) if reason.contains(words));
+        assert_eq!(classify_ping_error(&Errno::ACCESS.into()), NoPings::Denied);
         assert!(says(Errno::NOENT, "the container of the interface"));
         assert!(says(Errno::MFILE, "(os error 24)"));
     }

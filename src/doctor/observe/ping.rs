@@ -17,8 +17,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 const MIN_SAMPLES: usize = 3;
 /// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with
 /// its UDP header.
-const SMALL: usize = 64;
-const LARGE: usize = 8 + 1405;
+const SMALL_LEN: usize = 64;
+const LARGE_LEN: usize = 8 + 1405;
 
 /// The replies from one address so far.
 #[derive(Default)]
@@ -75,9 +75,9 @@ fn series_in_family(
     for sequence in (0..).take(PING_COUNT) {
         sent.push(Instant::now());
         for (to, replies) in &all {
-            socket.send(*to, SMALL, sequence);
+            socket.send(*to, SMALL_LEN, sequence);
             if !replies.has_large {
-                socket.send(*to, LARGE, sequence);
+                socket.send(*to, LARGE_LEN, sequence);
             }
         }
 
@@ -86,8 +86,8 @@ fn series_in_family(
             && let Some(EchoReply { from, length, sequence }) = socket.receive(deadline)?
         {
             match (all.get_mut(&from), length, sent.get(usize::from(sequence))) {
-                (Some(replies), LARGE, _) => replies.has_large = true,
-                (Some(replies), SMALL, Some(sent)) => {
+                (Some(replies), LARGE_LEN, _) => replies.has_large = true,
+                (Some(replies), SMALL_LEN, Some(sent)) => {
                     replies.round_trips.entry(sequence).or_insert_with(|| sent.elapsed());
                 }
                 _ => {}

@@ -32,9 +32,9 @@ pub(super) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
             Err(error) => (None, Some(error)),
         };
 
-        let is_late = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
+        let has_timed_out = status.time >= *deadline.get_or_insert(status.time + TIMEOUT);
         let is_complete = cluster_error.is_none() && is_settled(&status, cluster.as_deref());
-        if is_complete || is_late || polls == MAX_POLLS {
+        if is_complete || has_timed_out || polls == MAX_POLLS {
             return Ok(Daemon { state: status, cluster, cluster_error });
         }
         polls += 1;

@@ -62,7 +62,7 @@ fn owning_unit(container: &Details) -> Option<Settings> {
     let is_client = |process: &Process| {
         let command: Vec<_> =
             process.command().iter().map(|word| word.to_string_lossy().into_owned()).collect();
-        starts(&command.join(" "), process.absolute(Path::new("")).as_deref(), container)
+        starts_container(&command.join(" "), process.absolute(Path::new("")).as_deref(), container)
     };
     let attached = discover::processes().filter(is_client).find_map(system_unit);
     if let Some(name) = attached {
@@ -73,12 +73,12 @@ fn owning_unit(container: &Details) -> Option<Settings> {
         let directory = unit
             .value("WorkingDirectory")
             .map(|path| PathBuf::from(path.trim_start_matches(['-', '!'])));
-        unit.values("ExecStart").any(|line| starts(line, directory.as_deref(), container))
+        unit.values("ExecStart").any(|line| starts_container(line, directory.as_deref(), container))
     })
 }
 
 /// Returns true if a command line, run in a directory, starts this container.
-fn starts(line: &str, directory: Option<&Path>, container: &Details) -> bool {
+fn starts_container(line: &str, directory: Option<&Path>, container: &Details) -> bool {
     let words: Vec<_> = line.split([' ', '=', '"', '\'']).collect();
     let has = |wanted: &str| words.contains(&wanted);
     if !words.iter().any(|word| CLIENTS.contains(&word.rsplit('/').next().unwrap_or_default())) {
@@ -112,11 +112,11 @@ fn describe(unit: &Settings) -> Option<Unit> {
 
 /// Returns true if a unit is enabled, or one that starts at boot pulls it in.
 fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> bool {
-    let is_root = |unit: &Settings| {
+    let is_enabled_or_default = |unit: &Settings| {
         unit.value("UnitFileState") == Some("enabled")
             || unit.words("Names").iter().any(|name| name == "default.target")
     };
-    if is_root(unit) {
+    if is_enabled_or_default(unit) {
         return true;
     }
 
@@ -124,7 +124,7 @@ fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> b
     let mut names = starters(unit);
     while !names.is_empty() {
         let units = show(&names.iter().map(String::as_str).collect::<Vec<_>>());
-        if units.iter().any(is_root) {
+        if units.iter().any(is_enabled_or_default) {
             return true;
         }
         visited.extend(names);
@@ -183,7 +183,11 @@ mod tests {
             ("docker run --name am2 other", "/", false),
             ("backup run am", "/srv/am", false),
         ] {
-            assert_eq!(starts(line, Some(Path::new(directory)), &container), expected, "{line}");
+            assert_eq!(
+                starts_container(line, Some(Path::new(directory)), &container),
+                expected,
+                "{line}"
+            );
         }
     }
 

@@ -110,10 +110,10 @@ impl Survey {
 
     /// Returns the responder that advertises an address.
     fn responder_at(&self, address: SocketAddr) -> Option<&Responder> {
-        let is_there = |(advertised, _): &Identity| *advertised == address;
+        let has_address = |(advertised, _): &Identity| *advertised == address;
         self.responders
             .iter()
-            .find(|responder| responder.answer.identity.as_ref().is_some_and(is_there))
+            .find(|responder| responder.answer.identity.as_ref().is_some_and(has_address))
     }
 
     /// Pings a listed member outside the overlay.
@@ -175,10 +175,10 @@ pub(super) fn strict(facts: &Facts, netns: &OverlayNetns) -> Strict {
 fn gossip_uid(config: &Config) -> Option<u32> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
     let sockets = Sockets::list(own.port()).ok()?;
-    let is_reached = |Socket { address, .. }: &&Socket| {
+    let is_reachable = |Socket { address, .. }: &&Socket| {
         address.port() == own.port()
             && (address.ip().is_unspecified() || config.is_in_overlay(address.ip()))
     };
-    let socket = sockets.accepting(own).next().or_else(|| sockets.tcp.iter().find(is_reached))?;
+    let socket = sockets.accepting(own).next().or_else(|| sockets.tcp.iter().find(is_reachable))?;
     Some(socket.uid)
 }
