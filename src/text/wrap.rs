@@ -19,8 +19,8 @@ pub fn flow(first: String, indent: usize, separator: &str, items: &[impl Display
         let item = item.to_string();
         let length = item.chars().count();
         // Leave room for the separator that may follow the item at the end of the line.
-        let comma = separator.trim_end().len();
-        if index > 0 && column + separator.len() + length + comma > WIDTH {
+        let trailing_len = separator.trim_end().len();
+        if index > 0 && column + separator.len() + length + trailing_len > WIDTH {
             text += separator.trim_end();
             text += &format!("\n{:indent$}", "");
             column = indent;
@@ -45,8 +45,8 @@ pub fn words(first: String, indent: usize, text: &str) -> String {
 /// else.
 pub fn lines(text: &str) -> String {
     let wrap = |line: &str| {
-        let (blanks, text) = line.split_at(line.len() - line.trim_start_matches(' ').len());
-        flow(blanks.to_owned(), blanks.len() + 2, " ", &words_and_commands(text))
+        let (indentation, text) = line.split_at(line.len() - line.trim_start_matches(' ').len());
+        flow(indentation.to_owned(), indentation.len() + 2, " ", &words_and_commands(text))
     };
     text.lines().map(wrap).collect()
 }
@@ -57,10 +57,10 @@ pub(crate) fn indented(indent: usize, line: &str) -> String {
 }
 
 fn words_and_commands(text: &str) -> Vec<String> {
-    let is_open = |item: &&mut String| item.matches('`').count() % 2 == 1;
+    let has_open_backtick = |item: &&mut String| item.matches('`').count() % 2 == 1;
     let mut items: Vec<String> = Vec::new();
     for word in text.split(' ') {
-        match items.last_mut().filter(is_open) {
+        match items.last_mut().filter(has_open_backtick) {
             Some(command) => *command += &format!(" {word}"),
             None => items.push(word.to_owned()),
         }
