@@ -30,7 +30,10 @@ impl OverlayNetns {
         let interface = &status.interface;
         let is_here = || {
             let present = overlay::addresses_of_others(|_, _| false);
-            interface.address.iter().any(|own| present.iter().any(|(it, _)| *it == own.addr()))
+            interface
+                .address
+                .iter()
+                .any(|own| present.iter().any(|(address, _)| *address == own.addr()))
         };
 
         let opened = match &interface.netns {
@@ -38,8 +41,10 @@ impl OverlayNetns {
                 // Prefer the namespace of the TUN that the parent holds. Docker may answer late, or
                 // name a different container than the one that has the interface.
                 let parent = status.parent.as_ref().filter(|_| interface.attached);
-                let held = parent.and_then(|it| tun::namespace_held_by(it.pid, &interface.name));
-                let socket = config.map_or(Path::new(DOCKER_SOCKET), |it| &it.docker_socket);
+                let held =
+                    parent.and_then(|parent| tun::namespace_held_by(parent.pid, &interface.name));
+                let socket =
+                    config.map_or(Path::new(DOCKER_SOCKET), |config| &config.docker_socket);
                 // Otherwise, use the daemon's `netns` and not the file's, which may have changed
                 // since.
                 let named = || engine::namespace(&Netns::parse(running, socket).ok()?);
@@ -56,7 +61,7 @@ impl OverlayNetns {
     pub(crate) fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         match self {
             Self::Own => Ok(work()),
-            Self::Other(there) => there.inside(work),
+            Self::Other(namespace) => namespace.inside(work),
             Self::Unknown if geteuid().is_root() => Err(io::ErrorKind::NotFound.into()),
             Self::Unknown => Err(io::ErrorKind::PermissionDenied.into()),
         }

@@ -104,7 +104,8 @@ impl Request {
             "NetworkDriver.CreateNetwork" => {
                 let options = body.pointer("/Options/com.docker.network.generic");
                 let options = options.and_then(Value::as_object);
-                Self::CreateNetwork { option: options.and_then(|it| it.keys().next()).cloned() }
+                let option = options.and_then(|options| options.keys().next()).cloned();
+                Self::CreateNetwork { option }
             }
             "NetworkDriver.CreateEndpoint" => {
                 let addresses = ["/Interface/Address", "/Interface/AddressIPv6"];

@@ -212,7 +212,9 @@ impl Details {
             let requested = binds.iter().filter(|bind| !is_added_by_podman(bind));
             let mut bound = requested.filter_map(|bind| bind.split(':').nth(1));
             let is_named = bound.any(|target| Path::new(target) == mount.destination)
-                || mounts.iter().any(|it| it.target == mount.destination && !it.source.is_empty());
+                || mounts.iter().any(|requested| {
+                    requested.target == mount.destination && !requested.source.is_empty()
+                });
             mount.kind != "tmpfs" && !is_named
         })
     }
@@ -271,7 +273,9 @@ impl Docker<'_> {
 /// `--volume` binds, with a generated name and the option `rbind`, which Docker lacks.
 fn is_added_by_podman(bind: &str) -> bool {
     let source = bind.split(':').next().unwrap_or_default();
-    source.len() == 64 && source.bytes().all(|it| it.is_ascii_hexdigit()) && bind.contains("rbind")
+    source.len() == 64
+        && source.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && bind.contains("rbind")
 }
 
 /// Deserializes `null` as the default value. Docker sends `null` for an empty list or map.

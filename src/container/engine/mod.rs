@@ -73,13 +73,14 @@ impl Absent {
     /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
     /// a number that changes each time, so errors that differ only in numbers count as one reason.
     fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
-        let words = |it: &Self| {
-            let text = it.to_string();
+        let words = |reason: &Self| {
+            let text = reason.to_string();
             let words =
-                text.split_whitespace().filter(|it| !it.contains(|c: char| c.is_ascii_digit()));
+                text.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
             words.map(str::to_owned).collect::<Vec<_>>()
         };
-        let is_alike = |other: Option<&Self>| other.is_some_and(|it| words(it) == words(self));
+        let is_alike =
+            |reason: Option<&Self>| reason.is_some_and(|reason| words(reason) == words(self));
         let is_stable = last == Some(self) && told != Some(self);
         is_stable || is_alike(last) && !is_alike(told)
     }

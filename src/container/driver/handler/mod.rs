@@ -80,13 +80,15 @@ impl Driver {
             Request::Leave { endpoint } => {
                 // After an upgrade, the attached container's endpoint ID is unknown. It must still
                 // be the container that leaves, because no second container could have joined.
-                let is_present = |it: &Endpoint| it.id == endpoint || it.id.is_empty();
+                let is_present =
+                    |attached: &Endpoint| attached.id == endpoint || attached.id.is_empty();
                 return Ok(self.release(&endpoint, present.is_some_and(is_present)));
             }
             // Require a matching ID here, because Docker also deletes the endpoint of a container
             // that we have refused.
             Request::DeleteEndpoint { endpoint } => {
-                return Ok(self.release(&endpoint, present.is_some_and(|it| it.id == endpoint)));
+                let is_present = present.is_some_and(|attached| attached.id == endpoint);
+                return Ok(self.release(&endpoint, is_present));
             }
             Request::Lost => return Err(LOST.into()),
             request => answer_for_all(&request),
@@ -160,7 +162,7 @@ fn check(new: &NewEndpoint, config: &Config) -> Result<(), String> {
     let ours = &config.interface.address;
     let is_ours = |address: &&IpNet| ours.iter().any(|own| own.addr() == address.addr());
     match new.addresses.iter().find(|address| !is_ours(address)) {
-        Some(other) => Err(format!("{}: {ANOTHER_MANAGER}", not_ours(other.addr(), config))),
+        Some(foreign) => Err(format!("{}: {ANOTHER_MANAGER}", not_ours(foreign.addr(), config))),
         None => Ok(()),
     }
 }
