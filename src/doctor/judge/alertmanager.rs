@@ -31,7 +31,7 @@ fn launch_failure(facts: &Facts, seen: &Observations, launch: &Launch) -> Check 
         Launch::Migrating(step) => Check::failed_here(Cause::Migration, step.name()),
         Launch::Alone { fix } => {
             let failure = Check::failed_here(Cause::RunningAlone, "")
-                .with_footnote(containers::candidates(facts, &seen.containers));
+                .with_footnote(containers::candidates_hint(facts, &seen.containers));
             match fix {
                 Some(fix) => failure.with_fix(fix),
                 None => failure,
@@ -54,7 +54,7 @@ impl Section<'_> {
             State::PortHeld { message, fix } => {
                 return vec![Check::diagnosed(Cause::PortInUse, message, fix)];
             }
-            State::Absent(next_step) => vec![self.absence(next_step.as_ref())],
+            State::Absent(next_step) => vec![self.not_listening(next_step.as_ref())],
             State::Hung => vec![Check::failed_here(Cause::Hung, "")],
             State::Listening(listening) => self.listening(listening),
         };
@@ -65,7 +65,7 @@ impl Section<'_> {
     }
 
     /// Returns the one failure for a member that does not listen on the overlay.
-    fn absence(&self, next_step: Option<&NextStep>) -> Check {
+    fn not_listening(&self, next_step: Option<&NextStep>) -> Check {
         // A sidecar that shares the member's PID namespace can see the first deploy's `--migrate`.
         if let Some(launch) = &self.seen.alertmanager.launch
             && !(matches!(launch, Launch::Migrating(_)) && self.may_be_first_deploy())
@@ -78,7 +78,7 @@ impl Section<'_> {
             None => (
                 Check::failed_here(Cause::NoAlertmanager, &self.member.own.to_string())
                     .with_fix(self.launcher_fix()),
-                containers::candidates(self.facts, &self.seen.containers),
+                containers::candidates_hint(self.facts, &self.seen.containers),
             ),
         };
         match next_step {
@@ -115,7 +115,7 @@ impl Section<'_> {
             && !seen.alertmanager.strays.iter().any(|stray| stray.may_be_live());
         checks.extend(strays::strict(facts, &seen.alertmanager.strict, may_propose_strict));
 
-        checks.extend(listening.has_other_launcher.then(other_launcher));
+        checks.extend(listening.has_other_launcher.then(launcher_mismatch));
         checks.extend(paging::checks(config, member, listening));
         let own_files = seen.supervisor.as_ref().map_or(&listening.files, |run| &run.files);
         checks.extend(files::refused_reload(listening, own_files));
@@ -166,7 +166,7 @@ impl Section<'_> {
             let mut wanted = member.own;
             wanted.set_port(address.port());
             failure.with_fix(format!("let it listen on {wanted} alone"))
-        } else if let Some(fix) = containers::unpublish(self.facts, &self.seen.containers) {
+        } else if let Some(fix) = containers::unpublish_fix(self.facts, &self.seen.containers) {
             failure.with_fix(fix)
         } else if is_listening {
             failure
@@ -201,7 +201,7 @@ impl Section<'_> {
     }
 }
 
-fn other_launcher() -> Check {
+fn launcher_mismatch() -> Check {
     let message = format!(
         "its copy of the launcher, {LAUNCHER}, differs from this hushwire, as after an upgrade"
     );

@@ -54,7 +54,7 @@ pub(super) struct Check {
 #[derive(Clone, Debug, Default)]
 struct Fix {
     /// The start of the first sentence, such as "the likely cause is …. Otherwise, ".
-    lead: String,
+    prefix: String,
     /// Empty if there is nothing to do.
     steps: String,
     /// Set if the steps are a host's, and other deployments may have their own.
@@ -105,7 +105,7 @@ impl Check {
     }
 
     /// Returns a failure with its own message.
-    pub(super) fn described(cause: Cause, message: impl Into<String>) -> Self {
+    pub(super) fn failed_with_message(cause: Cause, message: impl Into<String>) -> Self {
         Self { message: message.into(), ..Self::failed_here(cause, "") }
     }
 
@@ -131,8 +131,8 @@ impl Check {
     }
 
     /// Puts words in front of the fix.
-    pub(super) fn with_lead(mut self, words: &str) -> Self {
-        self.fix.lead.insert_str(0, words);
+    pub(super) fn with_prefix(mut self, text: &str) -> Self {
+        self.fix.prefix.insert_str(0, text);
         self
     }
 
@@ -194,7 +194,7 @@ impl Fix {
         // Steps of several lines end in one to copy, which a hint must not continue.
         let mut separator = if steps.contains('\n') { "\n" } else { ". " };
 
-        let mut text = self.lead + &steps;
+        let mut text = self.prefix + &steps;
         for hint in &self.hints {
             text += separator;
             text += hint;

@@ -77,7 +77,7 @@ pub(super) fn outside_overlay(facts: &Facts, seen: &Observations) -> Vec<Check> 
         let detail = format!(
             "port {port} is open on this host, outside the overlay, where gossip is in plaintext"
         );
-        let fix = unpublish(facts, &seen.containers).unwrap_or_else(|| {
+        let fix = unpublish_fix(facts, &seen.containers).unwrap_or_else(|| {
             format!(
                 "`docker ps --filter publish={port}` shows its container. If that is the member, {}",
                 launcher::redeploy()
@@ -96,7 +96,7 @@ pub(super) fn outside_overlay(facts: &Facts, seen: &Observations) -> Vec<Check> 
 
 /// Returns the fix for an open gossip port on the host, if the member's container still publishes
 /// that port after moving to the overlay.
-pub(super) fn unpublish(facts: &Facts, containers: &Containers) -> Option<String> {
+pub(super) fn unpublish_fix(facts: &Facts, containers: &Containers) -> Option<String> {
     let Container { details, is_on_overlay, .. } = containers.member()?;
     let port = facts.gossip_port();
     (*is_on_overlay && details.publishes(port)).then(|| {
@@ -109,7 +109,7 @@ pub(super) fn unpublish(facts: &Facts, containers: &Containers) -> Option<String
 
 /// Names the running containers if the member's is missing. They may be another team's, so it is
 /// only a hint.
-pub(super) fn candidates(facts: &Facts, containers: &Containers) -> Option<String> {
+pub(super) fn candidates_hint(facts: &Facts, containers: &Containers) -> Option<String> {
     let config = facts.config.as_ref()?;
     let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
     let has_container = match &setup.selected {
@@ -117,7 +117,10 @@ pub(super) fn candidates(facts: &Facts, containers: &Containers) -> Option<Strin
         None => setup.all.iter().any(|container| container.gets_interface),
     };
     let running = setup.running.as_ref().filter(|_| !has_container)?;
-    Some(format!("{running}. For this machine's member, run {}", attach("NAME", config)))
+    Some(format!(
+        "{running}. For this machine's member, run {}",
+        attach_container_command("NAME", config)
+    ))
 }
 
 /// Returns the fix for an interface that has no container; `None` if no container is expected.
@@ -167,7 +170,7 @@ fn driver_fix(driver: &IdleDriver) -> String {
 
 fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Check {
     let message = format!("{unit}.service cannot use the socket {}: {reason}", path.display());
-    mistake(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}"))
+    setup_failure(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}"))
 }
 
 /// Returns why there is no member, if the interface goes to the wrong place.
@@ -180,11 +183,11 @@ fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
     if setup.all.iter().any(|container| container.gets_interface) {
         return None;
     }
-    let mut fix = format!("run {} with the right name", attach("NAME", config));
+    let mut fix = format!("run {} with the right name", attach_container_command("NAME", config));
     fix.extend(setup.running.iter().map(|running| format!(". {running}")));
     let message =
         format!("hushwire follows container {}, which runs no Alertmanager", selected.name());
-    Some(mistake(&message, fix))
+    Some(setup_failure(&message, fix))
 }
 
 fn not_selected(config: &Config, setup: &Setup, details: &Details) -> Check {
@@ -195,7 +198,7 @@ fn not_selected(config: &Config, setup: &Setup, details: &Details) -> Check {
         None => "the interface is on the host: hushwire.netns names no container".to_owned(),
     };
 
-    let mut fix = format!("run {}", attach(name, config));
+    let mut fix = format!("run {}", attach_container_command(name, config));
     if !details.state.running {
         fix += ", and deploy the container again";
     }
@@ -207,7 +210,7 @@ fn not_selected(config: &Config, setup: &Setup, details: &Details) -> Check {
     {
         fix += &format!(". Or add `container_name: {expected}` to its service, and deploy it");
     }
-    mistake(&format!("container {name} starts through the launcher, but {place}"), fix)
+    setup_failure(&format!("container {name} starts through the launcher, but {place}"), fix)
 }
 
 /// Returns a failure if the container's definition keeps the member from starting, or from finding
@@ -218,18 +221,18 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
     let has_failed = !details.state.error.is_empty();
     let mount = |directory| {
         let option = if details.service().is_some() { "-" } else { "--volume" };
-        add_line(details, &format!("{option} {directory}:{directory}:ro"), "volumes")
+        add_line_fix(details, &format!("{option} {directory}:{directory}:ro"), "volumes")
     };
 
     if has_failed && launcher.as_deref() == Some(Path::new(LAUNCHER)) {
         if !member.mounts_launcher {
             let message = format!("container {name} cannot start: it does not mount the launcher");
-            return Some(mistake(&message, mount(LAUNCHER_DIRECTORY)));
+            return Some(setup_failure(&message, mount(LAUNCHER_DIRECTORY)));
         }
         if setup.lacks_launcher {
             let command = reattach_command(name, config);
             let message = format!("container {name} cannot start: the host has no {LAUNCHER}");
-            return Some(mistake(
+            return Some(setup_failure(
                 &message,
                 format!("run {command}, and deploy the container again"),
             ));
@@ -239,12 +242,12 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
         let message = format!(
             "container {name} does not mount the host's {STATE_DIRECTORY}, where the launcher finds its addresses"
         );
-        return Some(mistake(&message, mount(STATE_DIRECTORY)));
+        return Some(setup_failure(&message, mount(STATE_DIRECTORY)));
     }
     if has_failed {
         let error = details.state.error.replace(char::is_control, " ");
         let fix = "correct that in the file that creates it, and deploy it again";
-        return Some(mistake(&format!("container {name} cannot start: {error}"), fix));
+        return Some(setup_failure(&format!("container {name} cannot start: {error}"), fix));
     }
 
     // Report a missing `--config.file` only if all flags are visible. A script or an `@file` may
@@ -260,7 +263,7 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
         );
         let fix = "a new entrypoint drops the image's default flags: pass --config.file and --storage.path as \
             the container's command, and deploy it again";
-        mistake(&message, fix)
+        setup_failure(&message, fix)
     })
 }
 
@@ -318,7 +321,7 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
             format!("--stop-timeout {STOP_TIMEOUT}")
         };
         let problem = "may be killed at a stop before it has saved its silences";
-        let check = note(problem).with_fix(add_line(details, &line, "service"));
+        let check = note(problem).with_fix(add_line_fix(details, &line, "service"));
         risks.push(check.with_risk("a short stop timeout can lose its silences"));
     }
     if config.interface.netns.is_some() && member.launcher.is_some() && !member.waits {
@@ -347,14 +350,14 @@ fn bad_reference(VolumesFrom { name, reference, replacement }: &VolumesFrom) -> 
     }
 }
 
-fn mistake(message: &str, fix: impl Into<String>) -> Check {
+fn setup_failure(message: &str, fix: impl Into<String>) -> Check {
     Check::failed_here(Cause::ContainerSetup, message)
         .with_fix(fix)
         .with_risk("its container is not set up correctly")
 }
 
 /// Returns the fix for a missing line. `section` is where a Compose file has it.
-fn add_line(container: &Details, line: &str, section: &str) -> String {
+fn add_line_fix(container: &Details, line: &str, section: &str) -> String {
     let place = match container.service() {
         Some(_) => format!("to its {section} in the Compose file"),
         None => "where it is created".to_owned(),
@@ -362,7 +365,7 @@ fn add_line(container: &Details, line: &str, section: &str) -> String {
     format!("add this {place}, and deploy it again:\n    {line}")
 }
 
-fn attach(container: &str, config: &Config) -> String {
+fn attach_container_command(container: &str, config: &Config) -> String {
     attach_command(&format!("docker:{container}"), config)
 }
 

@@ -32,7 +32,7 @@ pub(super) fn refused_reload(listening: &Listening, files: &Files) -> Option<Che
     let metrics = listening.api.as_ref().ok()?.metrics.as_ref().ok()?;
     metrics.has_refused_reload.then(|| match files.replaced_configuration {
         // No reload can succeed, and the next start reads another file.
-        Some(_) => Check::described(
+        Some(_) => Check::failed_with_message(
             Cause::RefusedConfiguration,
             "it refused its old configuration file at the last reload",
         )

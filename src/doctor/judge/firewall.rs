@@ -16,9 +16,9 @@ pub(super) struct OverlayFix {
 }
 
 impl OverlayFix {
-    /// Makes this the fix of a failure, after the words `before`.
-    pub(super) fn add_to(self, failure: Check, before: &str) -> Check {
-        let steps = format!("{before}{}", self.text);
+    /// Sets `prefix`, followed by this advice, as the fix of `failure`.
+    pub(super) fn add_to(self, failure: Check, prefix: &str) -> Check {
+        let steps = format!("{prefix}{}", self.text);
         if self.quotes_rule { failure.with_fix(steps) } else { failure.with_host_fix(steps) }
     }
 }
@@ -31,28 +31,28 @@ pub(super) fn overlay_fix(
     machine: Option<&str>,
     direction: Direction,
 ) -> OverlayFix {
-    let opening = Opening::new(facts, status, direction);
+    let traffic = AllowedTraffic::new(facts, status, direction);
     if let Some(machine) = machine {
         let text = format!(
             "allow {} on {machine}: `ufw prepend {}`, or first in the chain of nftables `{}`. `hushwire doctor` \
              there prints the exact fix for its firewall",
-            opening.subject(),
-            ufw_rule(direction, opening.interface, opening.port),
-            opening.rule(&Tool::Nftables),
+            traffic.describe(),
+            ufw_rule(direction, traffic.interface, traffic.port),
+            traffic.rule(&Tool::Nftables),
         );
         return OverlayFix { text, quotes_rule: false };
     }
 
-    let exemption = address_rule_fix(facts, firewalls, &opening);
+    let exemption = address_rule_fix(facts, firewalls, &traffic);
     let quotes_rule = exemption.is_some();
-    let mut text = exemption.unwrap_or_else(|| opening.advice(firewalls.of(direction), "here"));
+    let mut text = exemption.unwrap_or_else(|| traffic.advice(firewalls.of(direction), "here"));
 
     // One drop hides the next, so also cover each direction that denies by default.
     for direction in quotes_rule.then_some(direction).into_iter().chain([direction.opposite()]) {
         let mut denying = firewalls.of(direction).to_vec();
         denying.retain(|firewall| firewall.denies_by_default);
         if !denying.is_empty() {
-            let advice = Opening { direction, ..opening }.advice(&denying, "here");
+            let advice = AllowedTraffic { direction, ..traffic }.advice(&denying, "here");
             text += &format!("\nIf you have not yet, also {advice}");
         }
     }
@@ -68,7 +68,8 @@ pub(super) fn udp_fix(
     peers: &str,
 ) -> String {
     let place = format!("on {peers} and here");
-    let advice = Opening::new(facts, status, Direction::In).advice(&firewalls.inbound, &place);
+    let advice =
+        AllowedTraffic::new(facts, status, Direction::In).advice(&firewalls.inbound, &place);
     let guide = match facts.deployment.is_host() {
         true => "\"Firewall rules\" in /usr/share/doc/hushwire/network/README.md",
         false => "\"Firewall rules\" in config/network/README.md",
@@ -84,7 +85,7 @@ pub(super) fn underlay_fix(firewalls: &[Firewall], port: u16) -> String {
 }
 
 /// The overlay traffic that a firewall must allow.
-struct Opening<'a> {
+struct AllowedTraffic<'a> {
     direction: Direction,
     /// A peer's interface is assumed to have this name too: machines usually share one file.
     interface: &'a str,
@@ -92,7 +93,7 @@ struct Opening<'a> {
     port: Option<u16>,
 }
 
-impl<'a> Opening<'a> {
+impl<'a> AllowedTraffic<'a> {
     fn new(facts: &Facts, status: &'a Status, direction: Direction) -> Self {
         let has_filter = status.interface.filter.is_some()
             || status.peers.iter().all(|peer| peer.allow.is_some());
@@ -100,7 +101,7 @@ impl<'a> Opening<'a> {
         Self { direction, interface: &status.interface.name, port }
     }
 
-    fn subject(&self) -> String {
+    fn describe(&self) -> String {
         let interface = self.interface;
         self.port.map_or(interface.to_owned(), |port| format!("port {port} on {interface}"))
     }
@@ -113,7 +114,7 @@ impl<'a> Opening<'a> {
     fn advice(&self, firewalls: &[Firewall], place: &str) -> String {
         let steps = tools(firewalls).map(|tool| {
             let placement = tool.placement(self.direction);
-            format!("allow {} {place}{placement}:\n{}", self.subject(), self.rule(tool))
+            format!("allow {} {place}{placement}:\n{}", self.describe(), self.rule(tool))
         });
         steps.collect::<Vec<_>>().join("\nAlso ")
     }
@@ -127,8 +128,12 @@ fn tools(firewalls: &[Firewall]) -> impl Iterator<Item = &Tool> {
 
 /// Returns advice that quotes a rule of this machine, if one drops the overlay's addresses. An
 /// added accept does not help against it: it comes too late, or does not last.
-fn address_rule_fix(facts: &Facts, firewalls: &Firewalls, opening: &Opening<'_>) -> Option<String> {
-    let Opening { direction, interface, .. } = *opening;
+fn address_rule_fix(
+    facts: &Facts,
+    firewalls: &Firewalls,
+    traffic: &AllowedTraffic<'_>,
+) -> Option<String> {
+    let AllowedTraffic { direction, interface, .. } = *traffic;
     let config = facts.config.as_ref()?;
     let own = config.own_address()?;
 

@@ -40,12 +40,12 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError, seen: &Observations) -
     let ClientError::NotRunning { interface, start, .. } = error else {
         return vec![Check::failed_here(Cause::Unresponsive, &error.to_string())];
     };
-    if let Some(obstacle) = start_obstacle(facts, host) {
-        return vec![obstacle];
+    if let Some(blocker) = start_blocker(facts, host) {
+        return vec![blocker];
     }
 
     let failure = if seen.supervisor.is_some() {
-        Check::described(Cause::NotRunning, supervisor::NOT_STARTED)
+        Check::failed_with_message(Cause::NotRunning, supervisor::NOT_STARTED)
     } else if matches!(host.table, Table::Missing) {
         Check::failed_here(Cause::Unprotected, "")
     } else {
@@ -64,7 +64,7 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError, seen: &Observations) -
 }
 
 /// Returns the first reason why hushwire cannot start at all.
-fn start_obstacle(facts: &Facts, host: &Host) -> Option<Check> {
+fn start_blocker(facts: &Facts, host: &Host) -> Option<Check> {
     // The file's errors prevent a start only if there is no last good configuration.
     if let (Some(errors), None) = (&facts.errors, &facts.config) {
         return Some(invalid_file(errors));
@@ -92,7 +92,7 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
     let mut checks = vec![version(status)];
 
     if let Some(loaded) = &status.configuration {
-        checks.push(file(facts, loaded, host));
+        checks.push(config_file(facts, loaded, host));
         checks.extend(conflicts(facts, status));
         if let Some(unit) = &host.disabled_unit {
             checks.push(Check::warning(Cause::NotEnabled, unit).with_risk(NOT_ENABLED_RISK));
@@ -151,7 +151,7 @@ fn version(status: &Status) -> Check {
 }
 
 /// Checks that the file is valid and loaded.
-fn file(facts: &Facts, loaded: &ConfigurationStatus, host: &Host) -> Check {
+fn config_file(facts: &Facts, loaded: &ConfigurationStatus, host: &Host) -> Check {
     if let Some(errors) = &facts.errors {
         return invalid_file(errors);
     }
@@ -224,7 +224,7 @@ fn interface(facts: &Facts, interface: &InterfaceStatus, seen: &Observations) ->
         let fix = containers::detached_fix(facts, &seen.host);
         return Check::failed_here(Cause::NoInterface, &interface.detail)
             .with_host_fix(fix.as_deref().unwrap_or("hushwire retries by itself"))
-            .with_footnote(containers::candidates(facts, &seen.containers));
+            .with_footnote(containers::candidates_hint(facts, &seen.containers));
     }
 
     let list = |prefixes: &[IpNet]| {

@@ -17,13 +17,13 @@ pub(super) fn explain(failure: Check, facts: &Facts, underlay: &Underlay) -> Che
     let Some(cause) = failure.cause().filter(|cause| is_unexplained(*cause)) else {
         return failure;
     };
-    let likely = find(facts, underlay, &failure.subject);
-    let failure = with_missing_key(failure, cause, facts);
+    let likely = likely_cause(facts, underlay, &failure.subject);
+    let failure = with_missing_key_hint(failure, cause, facts);
 
     // If we know which direction fails, both machines are known to be running.
     let condition = if cause.rank() == Rank::Direction { "" } else { "if both run, " };
     match likely {
-        Some(likely) => failure.with_lead(&format!("{condition}{likely}. Otherwise, ")),
+        Some(likely) => failure.with_prefix(&format!("{condition}{likely}. Otherwise, ")),
         None => failure,
     }
 }
@@ -37,7 +37,7 @@ fn is_unexplained(cause: Cause) -> bool {
 
 /// Adds that a silent peer may lack this machine's key. WireGuard does not respond to an unknown
 /// key.
-fn with_missing_key(failure: Check, cause: Cause, facts: &Facts) -> Check {
+fn with_missing_key_hint(failure: Check, cause: Cause, facts: &Facts) -> Check {
     let (Some(config), Some(status)) = (&facts.config, facts.status()) else { return failure };
     let file = match (cause, &failure.subject) {
         (Cause::Silent | Cause::NeverConnected, Subject::Peer(name)) => format!("file of {name}"),
@@ -48,14 +48,14 @@ fn with_missing_key(failure: Check, cause: Cause, facts: &Facts) -> Check {
     if !config.interface.is_key_changing {
         return failure.with_hint(format!("The {file} may also lack this machine's key"));
     }
-    failure.with_lead(&format!(
+    failure.with_prefix(&format!(
         "a key rotation is under way, and the {file} may lack this machine's key, {}: copy the new \
          file there, and run `hushwire reload`. If it has that key, ",
         status.interface.public_key
     ))
 }
 
-fn find(facts: &Facts, underlay: &Underlay, subject: &Subject) -> Option<String> {
+fn likely_cause(facts: &Facts, underlay: &Underlay, subject: &Subject) -> Option<String> {
     let with_peer = |peer: &Endpoints| match &underlay.strict_uplink {
         // A peer behind NAT has no known address, so assume that the default route leads to it.
         Some(uplink) if peer.is_empty() => Some(reverse_path_filter(uplink, facts)),

@@ -88,7 +88,7 @@ fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
         // member has a different label, which we cannot see.
         (Response::Closed, Response::State(_)) => failure(Cause::DifferentLabel, ""),
         (_, Response::State(name)) => {
-            if let Some(holder) = name.as_ref().and_then(|name| holder_of(member, name)) {
+            if let Some(holder) = name.as_ref().and_then(|name| describe_member_named(member, name)) {
                 failure(Cause::DuplicateName, &holder)
             } else if !lacks_peer_flag(member, *address) {
                 failure(Cause::MissingMember, "it accepts our gossip, and has not joined")
@@ -114,7 +114,7 @@ fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
 }
 
 /// Describes the member of the local cluster that has this name.
-fn holder_of(member: &Member, name: &str) -> Option<String> {
+fn describe_member_named(member: &Member, name: &str) -> Option<String> {
     let (address, _) =
         member.listed.iter().flatten().find(|(_, listed)| listed == name.as_bytes())?;
     let place = if *address == member.own { THIS_MACHINE } else { &address.to_string() };

@@ -45,7 +45,7 @@ pub(super) fn checks(
         Tunnel::Up { spare_faults, traffic } => {
             let mut checks = vec![up(facts, &daemon.state, view, peer)];
             checks.extend(endpoints::spare(peer, spare_faults));
-            checks.extend(traffic.iter().flat_map(|traffic| through_tunnel(probe, traffic)));
+            checks.extend(traffic.iter().flat_map(|traffic| traffic_checks(probe, traffic)));
             checks
         }
     };
@@ -120,7 +120,7 @@ fn udp_advice(facts: &Facts, status: &Status, peer: &PeerStatus) -> String {
 
 /// Returns what the probes through the tunnel show about packet loss, and about the largest gossip
 /// datagram.
-fn through_tunnel(probe: &PeerProbe, traffic: &Traffic) -> Vec<Check> {
+fn traffic_checks(probe: &PeerProbe, traffic: &Traffic) -> Vec<Check> {
     let peer = &probe.peer;
     if traffic.has_loss() {
         return vec![packet_loss(probe, traffic)];

@@ -21,9 +21,9 @@ struct Row {
 enum Effect {
     Hide,
     /// Hides the symptom, and appends its message to that of the cause.
-    Absorb,
+    Merge,
     /// Downgrades the symptom to a warning, and says in front of its fix when it is normal.
-    Excuse(&'static str),
+    Downgrade(&'static str),
 }
 
 /// The checks to which a row applies.
@@ -33,7 +33,7 @@ enum Scope {
     ThisMachineWhileStopped,
     OtherMachines,
     /// A peer that has never answered, or this machine if none has.
-    NeverHeard,
+    NeverAnswered,
 }
 
 const FIRST_DEPLOYS: &[Cause] = &[FirstDeploy, ProxiedFirstDeploy, OpenForFirstDeploy];
@@ -58,7 +58,7 @@ const TABLE: &[Row] = &[
     hides(&[AwaitingTunnel], &[NoAlertmanager, RunningAlone]),
     // A member that has not migrated is outside the overlay, and so may be its whole cluster.
     Row {
-        effect: Effect::Absorb,
+        effect: Effect::Merge,
         ..hides(
             &[
                 NoAlertmanager,
@@ -81,13 +81,13 @@ const TABLE: &[Row] = &[
     hides(FIRST_DEPLOYS, &[NotMigrated, StrayMember]),
     Row {
         causes: FIRST_DEPLOYS,
-        effect: Effect::Excuse("this is normal before the other machine's first deploy"),
+        effect: Effect::Downgrade("this is normal before the other machine's first deploy"),
         symptoms: &[Silent, Isolated, NeverConnected, PortUnreachable, TcpRefused, TcpSilent],
-        scope: Scope::NeverHeard,
+        scope: Scope::NeverAnswered,
     },
     Row {
         causes: &[ProxiedFirstDeploy],
-        effect: Effect::Excuse("behind a proxy, this is normal until the quick restart"),
+        effect: Effect::Downgrade("behind a proxy, this is normal until the quick restart"),
         symptoms: &[NoAlertmanager],
         scope: Scope::OtherMachines,
     },
@@ -111,7 +111,7 @@ impl Row {
         let is_symptom = |check: &Check| self.is_symptom(check, facts);
         match self.effect {
             Effect::Hide => checks.retain(|check| !is_symptom(check)),
-            Effect::Absorb => {
+            Effect::Merge => {
                 let symptoms: Vec<_> = checks.extract_if(.., |check| is_symptom(check)).collect();
                 if let Some(cause) = checks.iter_mut().find(|check| self.is_cause(check)) {
                     cause
@@ -119,10 +119,12 @@ impl Row {
                         .extend(symptoms.iter().map(|symptom| format!("; {}", symptom.message)));
                 }
             }
-            Effect::Excuse(when) => {
+            Effect::Downgrade(explanation) => {
                 for check in checks.iter_mut().filter(|check| is_symptom(check)) {
-                    *check =
-                        check.clone().into_warning().with_lead(&format!("{when}. Otherwise, "));
+                    *check = check
+                        .clone()
+                        .into_warning()
+                        .with_prefix(&format!("{explanation}. Otherwise, "));
                 }
             }
         }
@@ -141,16 +143,16 @@ impl Row {
 impl Scope {
     fn contains(self, subject: &Subject, facts: &Facts) -> bool {
         let peers = facts.status().into_iter().flat_map(|status| &status.peers);
-        let mut heard = peers.filter(|peer| peer.last_heard.is_some()).map(PeerStatus::label);
+        let mut answered = peers.filter(|peer| peer.last_heard.is_some()).map(PeerStatus::label);
         match (self, subject) {
             (Self::ThisMachine, _) => subject.is_on_this_machine(),
             (Self::ThisMachineWhileStopped, _) => {
                 subject.is_on_this_machine() && facts.daemon.is_err()
             }
             (Self::OtherMachines, _) => !subject.is_on_this_machine(),
-            (Self::NeverHeard, Subject::ThisMachine) => heard.next().is_none(),
-            (Self::NeverHeard, Subject::Peer(name)) => heard.all(|label| label != name),
-            (Self::NeverHeard, _) => false,
+            (Self::NeverAnswered, Subject::ThisMachine) => answered.next().is_none(),
+            (Self::NeverAnswered, Subject::Peer(name)) => answered.all(|label| label != name),
+            (Self::NeverAnswered, _) => false,
         }
     }
 }
@@ -173,8 +175,9 @@ mod tests {
             [Subject::ThisMachine, Subject::Alertmanager, Subject::Peer("machine2".into())];
         let count = random.usize(1..8);
         let check = |number| {
-            let failure = Check::described(*random.choice(&causes).unwrap(), format!("<{number}>"))
-                .about(random.choice(&subjects).unwrap().clone());
+            let failure =
+                Check::failed_with_message(*random.choice(&causes).unwrap(), format!("<{number}>"))
+                    .about(random.choice(&subjects).unwrap().clone());
             if random.u8(..8) == 0 { failure.into_warning() } else { failure }
         };
         (0..count).map(check).collect()
@@ -201,8 +204,8 @@ mod tests {
                 let explains = |row: &Row| {
                     let is_effect_seen = |cause: &Check| match row.effect {
                         Effect::Hide => kept.is_none(),
-                        Effect::Absorb => cause.message.contains(&check.message),
-                        Effect::Excuse(_) => {
+                        Effect::Merge => cause.message.contains(&check.message),
+                        Effect::Downgrade(_) => {
                             kept.is_some_and(|kept| matches!(kept.verdict, Verdict::Warning(_)))
                         }
                     };

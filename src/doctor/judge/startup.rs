@@ -12,14 +12,14 @@ pub(super) fn checks(startup: &Startup) -> Vec<Check> {
         Startup::Service(unit) => disabled_unit(unit).into_iter().collect(),
         Startup::Container(container) => match &container.unit {
             _ if container.details.is_orchestrated() => Vec::new(),
-            Some(unit) => below_unit(container, unit),
+            Some(unit) => started_by_unit(container, unit),
             None => restart_policy(container).into_iter().collect(),
         },
     }
 }
 
 /// Checks a container that a unit starts.
-fn below_unit(container: &OwnedContainer, unit: &Unit) -> Vec<Check> {
+fn started_by_unit(container: &OwnedContainer, unit: &Unit) -> Vec<Check> {
     let mut checks = Vec::new();
     if container.is_podman || !container.starts_at_boot() {
         checks.extend(disabled_unit(unit));

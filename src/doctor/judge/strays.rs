@@ -63,7 +63,7 @@ fn failure(facts: &Facts, strict: &Strict, stray: &Stray, cause: Cause) -> Check
     };
     let message =
         format!("{}: {}", Cause::StrayMember.message(context), effect(facts, strict, stray));
-    Check::described(cause, message).with_fix(fix)
+    Check::failed_with_message(cause, message).with_fix(fix)
 }
 
 /// Returns what happens to the gossip with a member outside the overlay.

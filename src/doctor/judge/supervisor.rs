@@ -20,7 +20,7 @@ const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in \
 
 pub(super) fn checks(facts: &Facts, supervisor: &Supervisor) -> Vec<Check> {
     let mut checks = Vec::new();
-    checks.extend(gossip_port(facts, supervisor));
+    checks.extend(gossip_port_failure(facts, supervisor));
     checks.extend(files::checks(&supervisor.files, true));
     for key in &supervisor.readable_keys {
         checks.push(Check::warning(Cause::ReadableKey, &key.display().to_string()));
@@ -58,7 +58,7 @@ pub(super) fn suggest_publishing(facts: &Facts, checks: &mut [Check]) {
 
 /// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
 /// show that.
-fn gossip_port(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
+fn gossip_port_failure(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
     if let Some(PortHolder { program, address }) = &supervisor.port_holder {
         let program = program.as_deref().unwrap_or("another program");
         let detail = format!("it runs alone, because {program} listens on {address}");
@@ -66,7 +66,7 @@ fn gossip_port(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
     }
     if supervisor.is_member_alone {
         let failure = Check::failed_here(Cause::AwaitingTunnel, "");
-        return Some(failure.with_lead("it joins by itself once the tunnel is up. Otherwise, "));
+        return Some(failure.with_prefix("it joins by itself once the tunnel is up. Otherwise, "));
     }
 
     let config = facts.config.as_ref().filter(|_| facts.status().is_some())?;

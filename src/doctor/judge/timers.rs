@@ -103,7 +103,7 @@ fn traffic(state_size: u64, interval: Duration) -> f64 {
 /// Returns the check for a member whose round trip takes longer than Alertmanager's probes wait.
 pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
     let peer = &slow.name;
-    let needed = flags_for(slow.round_trip, member.probe_interval());
+    let needed = probe_flags_for(slow.round_trip, member.probe_interval());
     let round_trip = slow.round_trip.as_millis();
     if member.flags.is_none() {
         // Its flags are hidden, so it may already have the needed ones.
@@ -121,7 +121,7 @@ pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
 }
 
 /// Returns flags with a margin of half a round trip, to allow for jitter.
-fn flags_for(round_trip: Duration, interval: Duration) -> String {
+fn probe_flags_for(round_trip: Duration, interval: Duration) -> String {
     let timeout = (round_trip.as_millis() * 3 / 2).next_multiple_of(100);
     let flag = format!("--cluster.probe-timeout={timeout}ms");
     if timeout < interval.as_millis() {
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn probe_interval_is_longer_than_the_timeout() {
         let flags =
-            |round_trip| flags_for(Duration::from_millis(round_trip), DEFAULT_PROBE_INTERVAL);
+            |round_trip| probe_flags_for(Duration::from_millis(round_trip), DEFAULT_PROBE_INTERVAL);
         assert_eq!(flags(601), "--cluster.probe-timeout=1000ms --cluster.probe-interval=2000ms");
         assert_eq!(flags(510), "--cluster.probe-timeout=800ms");
     }

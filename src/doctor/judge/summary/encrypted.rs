@@ -53,26 +53,26 @@ fn verify(
 ) -> Result<(), Objection> {
     let alertmanager = &seen.alertmanager;
     if let Ok(local) = local {
-        own_port(config, alertmanager, local)?;
+        check_own_port(config, alertmanager, local)?;
     }
     // All members of a cluster have TLS, or none has.
-    strays(&alertmanager.strays, local.as_ref().is_ok_and(|local| local.has_tls))?;
+    check_strays(&alertmanager.strays, local.as_ref().is_ok_and(|local| local.has_tls))?;
 
     let local = local.as_ref().map_err(|reason| unknown(reason))?;
     if local.address.is_none() {
         return Err(unknown("Alertmanager runs alone, with its gossip port closed"));
     }
-    let daemon = running_tunnel(facts, seen)?;
+    let daemon = require_running_tunnel(facts, seen)?;
     let member = alertmanager.member.as_ref().filter(|member| member.listening().is_some());
     let member = member
         .ok_or_else(|| unknown("Alertmanager does not listen on this machine's overlay address"))?;
     local.listed.map_err(unknown)?;
 
-    listed_peers(config, daemon, &seen.tunnels.peers, local)?;
-    no_other_path(config, member)
+    check_listed_peers(config, daemon, &seen.tunnels.peers, local)?;
+    check_no_other_path(config, member)
 }
 
-fn own_port(
+fn check_own_port(
     config: &Config,
     alertmanager: &Alertmanager,
     local: &Local<'_>,
@@ -98,7 +98,7 @@ fn own_port(
     })
 }
 
-fn strays(strays: &[Stray], has_tls: bool) -> Result<(), Objection> {
+fn check_strays(strays: &[Stray], has_tls: bool) -> Result<(), Objection> {
     let plaintext: Vec<_> =
         strays.iter().filter(|stray| is_plaintext(stray)).map(Stray::label).collect();
     if !plaintext.is_empty() && !has_tls {
@@ -127,7 +127,10 @@ fn is_plaintext(stray: &Stray) -> bool {
 }
 
 /// Requires a running hushwire, and its firewall table.
-fn running_tunnel<'a>(facts: &'a Facts, seen: &Observations) -> Result<&'a Daemon, Objection> {
+fn require_running_tunnel<'a>(
+    facts: &'a Facts,
+    seen: &Observations,
+) -> Result<&'a Daemon, Objection> {
     if let Some(reason) = seen.alertmanager.not_entered {
         return Err(unknown(reason));
     }
@@ -149,7 +152,7 @@ fn running_tunnel<'a>(facts: &'a Facts, seen: &Observations) -> Result<&'a Daemo
 
 /// Requires each listed member's machine to report no gossip port outside the overlay. Advertising
 /// an overlay address is not enough: a member in step 2 of a migration does that too.
-fn listed_peers(
+fn check_listed_peers(
     config: &Config,
     daemon: &Daemon,
     probes: &[PeerProbe],
@@ -207,12 +210,12 @@ fn listed_peers(
             Some(_) => {}
         }
     }
-    know_each_other(daemon, &listed)
+    check_full_mesh(daemon, &listed)
 }
 
 /// Requires that no listed member's file lacks another's machine. Gossip for an address that is
 /// not in the file leaves by the default route.
-fn know_each_other(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> {
+fn check_full_mesh(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> {
     let machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
     let members: Vec<_> =
         machines.filter(|machine| listed.iter().any(|name| name == machine.label())).collect();
@@ -232,7 +235,7 @@ fn reports_open_ports(version: &str) -> bool {
 }
 
 /// Requires that nothing leads other hosts to a member on the overlay, except for the tunnel.
-fn no_other_path(config: &Config, member: &Member) -> Result<(), Objection> {
+fn check_no_other_path(config: &Config, member: &Member) -> Result<(), Objection> {
     if let Some(address) = member.wrong_address(config) {
         return Err(Unknown(format!("Alertmanager advertises {address}")));
     }
@@ -368,9 +371,9 @@ mod tests {
         machines.push(third);
 
         let daemon = scene.facts.daemon.as_ref().unwrap();
-        assert!(know_each_other(daemon, &["machine2".into()]).is_ok());
+        assert!(check_full_mesh(daemon, &["machine2".into()]).is_ok());
         assert!(matches!(
-            know_each_other(daemon, &["machine2".into(), "machine3".into()]),
+            check_full_mesh(daemon, &["machine2".into(), "machine3".into()]),
             Err(Unknown(reason)) if reason == "the file on machine2 lacks machine3"
         ));
     }

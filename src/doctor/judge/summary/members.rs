@@ -26,11 +26,11 @@ pub(super) fn answer(
     // Without a cluster, it lists not even itself.
     let count = listed.len().max(1);
     let expected = config.member_count();
-    let missing = missing(config, seen, local, count);
+    let missing = missing_members_problem(config, seen, local, count);
     let has_stale_entry = count > expected || count == expected && missing.is_some();
 
     let mut answer = format!("{count} of {expected}");
-    if let Some(problem) = missing.or_else(|| broken_gossip(facts, config, seen, local)) {
+    if let Some(problem) = missing.or_else(|| gossip_problem(facts, config, seen, local)) {
         answer += &format!("; {problem}, so alerts can page twice");
     }
     if has_stale_entry {
@@ -40,7 +40,7 @@ pub(super) fn answer(
 }
 
 /// Says which members are missing, or how many if the entries outside the overlay hide that.
-fn missing(
+fn missing_members_problem(
     config: &Config,
     seen: &Observations,
     local: &Local<'_>,
@@ -75,7 +75,7 @@ fn missing(
 }
 
 /// Says why gossip does not reach a member that is still listed.
-fn broken_gossip(
+fn gossip_problem(
     facts: &Facts,
     config: &Config,
     seen: &Observations,

@@ -28,7 +28,7 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
         risks.push("its storage does not respond".to_owned());
     } else if !files.is_some_and(is_storage_checked) {
         unknown.push("its storage");
-    } else if has_unseen_volumes(facts, seen) {
+    } else if has_unchecked_volumes(facts, seen) {
         unknown.push("whether its storage persists");
     }
 
@@ -102,7 +102,7 @@ fn restart_of_container(container: &OwnedContainer) -> Restart {
 }
 
 /// Returns true if the member is in a container whose mounts no rule has checked.
-fn has_unseen_volumes(facts: &Facts, seen: &Observations) -> bool {
+fn has_unchecked_volumes(facts: &Facts, seen: &Observations) -> bool {
     let is_in_container = matches!(seen.startup, Startup::Container(_))
         || facts.deployment == Deployment::Run { in_container: true };
     is_in_container && seen.containers.member().is_none()
