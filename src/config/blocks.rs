@@ -84,9 +84,10 @@ impl<'a> Block<'a> {
 
     /// Converts the block to a [`Peer`]; `None` if its public key is missing or invalid.
     pub(super) fn peer(&self) -> Option<Peer> {
+        let (_, public_key) = self.public_keys.first()?;
         Some(Peer {
             name: self.name.clone(),
-            public_key: self.public_keys.first()?.1,
+            public_key: *public_key,
             other_key: self.public_keys.get(1).map(|(_, key)| *key),
             endpoints: self.endpoints.iter().map(|(_, endpoint)| endpoint.clone()).collect(),
             allowed_ips: self.allowed_ips.iter().map(|(_, net)| *net).collect(),
@@ -103,7 +104,7 @@ impl<'a> Block<'a> {
     /// Returns true if both blocks have the same key and the same addresses.
     fn repeats(&self, other: &Self) -> bool {
         let addresses =
-            |block: &Self| Vec::from_iter(block.allowed_ips.iter().map(|(_, net)| *net));
+            |block: &Self| block.allowed_ips.iter().map(|(_, net)| *net).collect::<Vec<_>>();
         self.public_keys.iter().any(|(_, key)| other.has_key(key))
             && addresses(self) == addresses(other)
     }

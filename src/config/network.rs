@@ -31,7 +31,8 @@ pub fn around(addresses: impl IntoIterator<Item = IpNet>, others: &[IpAddr]) -> 
             networks.insert(network);
         }
     }
-    IpNet::aggregate(&Vec::from_iter(networks))
+    let networks: Vec<_> = networks.into_iter().collect();
+    IpNet::aggregate(&networks)
 }
 
 /// Returns the configuration line for these subnets.

@@ -80,7 +80,9 @@ pub(super) fn strip(text: &str) -> String {
 /// whitespace or a closing quote. So a Docker label may contain both characters.
 fn value_in(line: &str) -> String {
     let line: String = line.chars().map(text::ascii).collect();
-    let (mut value, mut rest, mut may_comment) = (String::new(), line.as_str(), true);
+    let mut value = String::new();
+    let mut rest = line.as_str();
+    let mut may_comment = true;
     while let Some(first) = rest.chars().next() {
         rest = &rest[first.len_utf8()..];
         let may_quote = value.trim().is_empty() || value.trim_end().ends_with([':', '=']);
@@ -91,7 +93,8 @@ fn value_in(line: &str) -> String {
             && let Some((quoted, after)) = rest.split_once(first)
         {
             value += quoted;
-            (rest, may_comment) = (after, true);
+            rest = after;
+            may_comment = true;
         } else {
             value.push(first);
             may_comment = first.is_whitespace();

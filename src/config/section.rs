@@ -193,13 +193,15 @@ impl<'a> Section<'a> {
 
     /// Returns the line of the section's header.
     pub(super) fn line(&self) -> usize {
-        self.report.place(self.at.unwrap_or_default()).0
+        let (line, _) = self.report.place(self.at.unwrap_or_default());
+        line
     }
 
     /// Reports all unknown keys.
     pub(super) fn end(&self) {
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
-            let (at, key) = (key.span().start, key.get_ref().as_ref());
+            let at = key.span().start;
+            let key = key.get_ref().as_ref();
             if !self.known.contains(&key) && !self.old.contains(&key) {
                 let error = ValueError::new(format!("unknown key {}", self.name));
                 let mut error = error.allowed(self.known.join(", "));

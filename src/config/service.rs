@@ -68,7 +68,9 @@ impl ServiceUser {
     /// Returns the error for a key that is missing from a secret store, where `hushwire init` would
     /// not create it.
     pub(super) fn explain_missing(&self, file: &Path) -> Option<ValueError> {
-        let (unit, source, name) = (&self.name, self.source(file)?, file.display());
+        let unit = &self.name;
+        let source = self.source(file)?;
+        let name = file.display();
         if source.is_relative() {
             let problem = format!("only systemd can find or decrypt the credential {name}");
             let hint = format!("run this as root, while {unit}.service is running");

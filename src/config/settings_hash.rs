@@ -19,7 +19,8 @@ pub(super) fn of(document: &DeTable<'_>) -> u64 {
 fn table(section: &DeTable<'_>) -> String {
     let mut entries = Vec::new();
     for (key, value) in section {
-        let (key, mut values) = (key.get_ref().as_ref(), values(value.get_ref()));
+        let key = key.get_ref().as_ref();
+        let mut values = values(value.get_ref());
         if UNORDERED.contains(&key) {
             values.sort();
         }

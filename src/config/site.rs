@@ -112,7 +112,9 @@ impl Site {
 
 /// Returns N on a host whose name ends in `-N`, such as a pod of a StatefulSet.
 pub(super) fn own_ordinal() -> Option<u32> {
-    sys::host_name().split('.').next()?.rsplit_once('-')?.1.parse().ok()
+    let host_name = sys::host_name();
+    let (_, ordinal) = host_name.split('.').next()?.rsplit_once('-')?;
+    ordinal.parse().ok()
 }
 
 #[cfg(test)]
