@@ -147,8 +147,8 @@ pub fn fetch_outages(
     from: u64,
     to: u64,
 ) -> Result<Vec<MachineRecord>, ClientError> {
-    let (directory, times) = (Path::new(SOCKET_DIRECTORY), format!("{from}-{to}"));
-    call_with(directory, interface, "outages", &times, STATUS_DEADLINE)
+    let times = format!("{from}-{to}");
+    call_with(Path::new(SOCKET_DIRECTORY), interface, "outages", &times, STATUS_DEADLINE)
 }
 
 /// Returns the cluster label that the hushwire of this interface has seen in the gossip of its
@@ -157,8 +157,9 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     let stream = request_settings(interface).ok()?;
     // Read byte by byte and stop after the label, so that the private key on the next line never
     // enters this process.
-    let (mut reply, mut name, mut line) =
-        (BufReader::with_capacity(1, stream), Vec::new(), String::new());
+    let mut reply = BufReader::with_capacity(1, stream);
+    let mut name = Vec::new();
+    let mut line = String::new();
     reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
     reply.read_line(&mut line).ok()?;
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
@@ -173,7 +174,8 @@ pub(crate) fn fetch_preshared_keys(
     // Read byte by byte, so that the keys are only ever in `line`, which is wiped when dropped.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut line = Zeroizing::new(String::with_capacity(1024));
-    let (mut first, mut second, mut peer) = (BTreeMap::new(), BTreeMap::new(), None);
+    let (mut first, mut second) = (BTreeMap::new(), BTreeMap::new());
+    let mut peer = None;
     while reply.read_line(&mut line).ok()? > "\n".len() {
         match line.trim_end().split_once('=')? {
             ("public_key", key) => peer = PublicKey::from_hex(key).ok(),
@@ -237,10 +239,11 @@ fn call_with<T: DeserializeOwned>(
         }
         io::ErrorKind::NotFound
         | io::ErrorKind::ConnectionRefused
-        | io::ErrorKind::PermissionDenied => {
-            let (interface, start) = (interface.to_owned(), "hushwire up".to_owned());
-            ClientError::NotRunning { interface, path: path.clone(), start }
-        }
+        | io::ErrorKind::PermissionDenied => ClientError::NotRunning {
+            interface: interface.to_owned(),
+            path: path.clone(),
+            start: "hushwire up".to_owned(),
+        },
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
             ClientError::Silent(path.clone(), deadline)
         }

@@ -68,7 +68,8 @@ fn tmpfs_fix(deployment: &Deployment) -> String {
 /// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
 /// has dropped the capability to bypass file permissions.
 fn fix_for_denial(path: &Path, deployment: &Deployment) -> String {
-    let (directory, user) = (path.parent().unwrap_or(path), geteuid());
+    let directory = path.parent().unwrap_or(path);
+    let user = geteuid();
     match fs::metadata(directory).map(|metadata| metadata.uid()) {
         Ok(owner) if owner == user.as_raw() => {
             format!("run `chmod u+rwx {}`", shell::quote(directory))
@@ -164,7 +165,7 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
-    identity: (u64, i64, i64),
+    identity: FileIdentity,
     /// False if a service manager created the file, and keeps listening after this process exits.
     is_ours: bool,
 }
@@ -223,6 +224,18 @@ impl Drop for SocketFile {
 
 /// Identifies a file by its inode and modification time. The inode alone is not enough, because a
 /// new file can reuse it.
-fn identity(path: &Path) -> io::Result<(u64, i64, i64)> {
-    fs::symlink_metadata(path).map(|found| (found.ino(), found.mtime(), found.mtime_nsec()))
+#[derive(Debug, PartialEq, Eq)]
+struct FileIdentity {
+    inode: u64,
+    mtime: i64,
+    mtime_nsec: i64,
+}
+
+fn identity(path: &Path) -> io::Result<FileIdentity> {
+    let metadata = fs::symlink_metadata(path)?;
+    Ok(FileIdentity {
+        inode: metadata.ino(),
+        mtime: metadata.mtime(),
+        mtime_nsec: metadata.mtime_nsec(),
+    })
 }
