@@ -120,10 +120,11 @@ impl Request {
                     has_mac_address: !text("/Interface/MacAddress").is_empty(),
                 })
             }
-            "NetworkDriver.Join" => {
-                let (network, endpoint) = (text("/NetworkID"), text("/EndpointID"));
-                Self::Join { network, endpoint, sandbox: text("/SandboxKey") }
-            }
+            "NetworkDriver.Join" => Self::Join {
+                network: text("/NetworkID"),
+                endpoint: text("/EndpointID"),
+                sandbox: text("/SandboxKey"),
+            },
             "NetworkDriver.Leave" => Self::Leave { endpoint: text("/EndpointID") },
             "NetworkDriver.DeleteEndpoint" => {
                 Self::DeleteEndpoint { endpoint: text("/EndpointID") }

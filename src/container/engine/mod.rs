@@ -182,13 +182,17 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
         fd_passing::send(&parent, &serde_json::to_vec(news)?, &fds)
     };
-    let (mut last, mut told, mut pauses) = (None, None, Pauses::new());
+    let mut last = None;
+    let mut told = None;
+    let mut pauses = Pauses::new();
     let mut is_first = true;
     loop {
         match find(container, FOLLOW_TIMEOUT) {
             Ok(process) => {
                 tell(&Ok(process.number()), Some(&process))?;
-                (last, told, pauses) = (None, None, Pauses::new());
+                last = None;
+                told = None;
+                pauses = Pauses::new();
                 process.wait_for_end()?;
             }
             Err(absent) => {
@@ -230,6 +234,13 @@ fn labels(which: &Selector) -> Vec<String> {
 pub(crate) struct Docker<'a> {
     socket: &'a Path,
     end: Instant,
+}
+
+/// Docker or podman, as error messages name it.
+struct Program {
+    name: &'static str,
+    /// The systemd unit that starts the program.
+    unit: &'static str,
 }
 
 /// The parts of `/containers/NAME/json` that matter here.
@@ -301,7 +312,7 @@ impl<'a> Docker<'a> {
                 Err(Absent::NotRunning(format!(
                     "container {name} has exited with status {exit_code}, and waits for its restart; read \
                      `{} logs {name}`",
-                    self.program().0.to_lowercase()
+                    self.program().name.to_lowercase()
                 )))
             }
             _ => Err(Absent::NotRunning(not_running(which))),
@@ -349,7 +360,8 @@ impl<'a> Docker<'a> {
     }
 
     fn wrong_api(&self) -> Absent {
-        let (socket, (program, _)) = (self.socket.display(), self.program());
+        let socket = self.socket.display();
+        let program = self.program().name;
         Absent::Unknown(format!(
             "{socket} does not serve the {program} API; correct socket in [docker]"
         ))
@@ -357,7 +369,7 @@ impl<'a> Docker<'a> {
 
     /// Returns the response to a request; `None` if there is no such container.
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
-        let (program, unit) = self.program();
+        let Program { name: program, unit } = self.program();
         let socket = self.socket.display();
         let stream =
             TimedStream::unix(self.socket, self.end.saturating_duration_since(Instant::now()));
@@ -397,11 +409,11 @@ impl<'a> Docker<'a> {
         }
     }
 
-    /// Returns the name of the program and its systemd unit.
-    fn program(&self) -> (&'static str, &'static str) {
+    /// Returns the program that serves the socket.
+    fn program(&self) -> Program {
         match netns::is_podman(self.socket) {
-            true => ("podman", "podman.socket"),
-            false => ("Docker", "docker"),
+            true => Program { name: "podman", unit: "podman.socket" },
+            false => Program { name: "Docker", unit: "docker" },
         }
     }
 }
