@@ -23,15 +23,15 @@ pub(super) struct CopyDetector {
     /// True if the peer has used the newest session since it last went back to an older one.
     has_used_newest: bool,
     /// When the peer first went back to an older session after the last handshake.
-    went_back: Option<Instant>,
-    last_sign: Option<Instant>,
+    reverted_at: Option<Instant>,
+    last_evidence: Option<Instant>,
 }
 
 impl CopyDetector {
     /// Records a completed handshake.
     pub(super) fn session_established(&mut self) {
         self.has_used_newest = false;
-        self.went_back = None;
+        self.reverted_at = None;
     }
 
     /// Records transport data in the newest session.
@@ -54,11 +54,11 @@ impl CopyDetector {
         if is_reported {
             return true;
         }
-        let went_back = *self.went_back.get_or_insert(now);
-        if now < went_back + SETTLE_TIME {
+        let reverted_at = *self.reverted_at.get_or_insert(now);
+        if now < reverted_at + SETTLE_TIME {
             return false;
         }
-        self.count_sign(now, OLDER_SESSION_INTERVAL)
+        self.record_evidence(now, OLDER_SESSION_INTERVAL)
     }
 
     /// Records transport data in a session that we do not have.
@@ -69,14 +69,14 @@ impl CopyDetector {
         if !self.has_used_any {
             return false;
         }
-        self.count_sign(now, UNKNOWN_SESSION_INTERVAL)
+        self.record_evidence(now, UNKNOWN_SESSION_INTERVAL)
     }
 
     /// Records a sign and returns true, unless the previous sign is less than `interval` ago.
-    fn count_sign(&mut self, now: Instant, interval: Duration) -> bool {
-        let is_due = self.last_sign.is_none_or(|last| now >= last + interval);
+    fn record_evidence(&mut self, now: Instant, interval: Duration) -> bool {
+        let is_due = self.last_evidence.is_none_or(|last| now >= last + interval);
         if is_due {
-            self.last_sign = Some(now);
+            self.last_evidence = Some(now);
         }
         is_due
     }

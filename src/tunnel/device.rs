@@ -273,14 +273,15 @@ impl Device {
     ) -> Result<(), DropReason> {
         let id = self.peers.id_of_receiver(receiver)?;
         let gossip_port = self.gossip_port();
-        let is_same = |next: &&[u8]| Message::parse(next) == Some(Message::Data { receiver });
+        let is_same_session =
+            |next: &&[u8]| Message::parse(next) == Some(Message::Data { receiver });
         let mut queries = Vec::new();
         self.with_peer(now, id, |peer, cx| {
             // The source of the last packet that was accepted.
             let mut accepted = None;
             let mut next = Some(first);
             while let Some(data) = next {
-                next = rest.next_if(is_same);
+                next = rest.next_if(is_same_session);
                 let result = peer.with_receiver(receiver, |peer| {
                     peer.receive_data(cx, from, data, accepted.is_some())
                 });
@@ -343,7 +344,7 @@ impl Device {
         let key = identity.initiator(initiation)?;
         let Some(id) = self.peers.id_of(&key) else {
             match self.peer_at(from.address) {
-                Some(peer) => peer.suspect(now, Trouble::TheirKeyChanged(key)),
+                Some(peer) => peer.record_evidence(now, Trouble::TheirKeyChanged(key)),
                 None => self.events.push_back(Event::UnknownPeer { key, from: from.address }),
             }
             return Err(DropReason::UnknownPeer);
@@ -427,9 +428,9 @@ impl Device {
             }
             return;
         }
-        let ours =
+        let index_owner =
             message::sender_index(bytes).and_then(|index| self.peers.id_of_receiver(index).ok());
-        let (peer, trouble) = match (reason, ours) {
+        let (peer, trouble) = match (reason, index_owner) {
             // One of our own initiations has come back.
             (DropReason::InvalidMac, Some(id)) => (self.peers.get_mut(id), Trouble::LeadsHere),
             (DropReason::InvalidMac, None) if !self.is_key_changing => {
@@ -438,7 +439,7 @@ impl Device {
             _ => return,
         };
         if let Some(peer) = peer {
-            peer.suspect(now, trouble);
+            peer.record_evidence(now, trouble);
         }
     }
 
@@ -1153,11 +1154,11 @@ impl Device {
     ///
     /// All peers are then up, none has a symptom or lost gossip, and no ingress probe is undecided.
     pub(crate) fn is_calm(&self, now: Instant) -> bool {
-        let is_well = |(id, peer): (PeerId, &Peer)| {
+        let is_healthy = |(id, peer): (PeerId, &Peer)| {
             let Condition { down_since, symptom } = self.health_of(now, id, peer);
             down_since.is_none() && symptom.is_none() && !peer.resend().has_lost(now)
         };
-        !self.probes.is_undecided() && self.peers.iter().all(is_well)
+        !self.probes.is_undecided() && self.peers.iter().all(is_healthy)
     }
 
     fn health_of(&self, now: Instant, id: PeerId, peer: &Peer) -> Condition {
@@ -1168,7 +1169,7 @@ impl Device {
             Some(_) if health.has(Cause::OneDirection) => None,
             Some(_) => (!self.is_online).then_some(Trouble::NoRoute.into()),
         };
-        Condition { symptom: Symptom::foremost([health.symptom, observed]), ..health }
+        Condition { symptom: Symptom::most_significant([health.symptom, observed]), ..health }
     }
 
     /// Returns the state of the local gossip port, as the ingress probes have found it.

@@ -36,9 +36,9 @@ struct TokenBucket(Option<Instant>);
 impl TokenBucket {
     /// Takes a token. Returns false if the bucket is empty.
     fn take_token(&mut self, now: Instant, rate: &Rate) -> bool {
-        let each = Duration::from_secs(1) / rate.per_second;
-        let until = self.0.map_or(now, |until| until.max(now)) + each;
-        let fits = until.saturating_duration_since(now) <= each * rate.burst;
+        let interval = Duration::from_secs(1) / rate.per_second;
+        let until = self.0.map_or(now, |until| until.max(now)) + interval;
+        let fits = until.saturating_duration_since(now) <= interval * rate.burst;
         if fits {
             self.0 = Some(until);
         }

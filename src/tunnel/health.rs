@@ -165,7 +165,7 @@ impl From<Condition> for Health {
 /// A repeated observation.
 #[derive(Clone, Copy, Debug)]
 struct Streak<T> {
-    of: T,
+    value: T,
     since: Instant,
     last: Instant,
     count: u32,
@@ -182,12 +182,12 @@ impl<T> Streak<T> {
 }
 
 /// Counts an observation. The count restarts after [`EVIDENCE_TTL`] without one.
-fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, of: T) {
+fn note<T>(slot: &mut Option<Streak<T>>, now: Instant, value: T) {
     let (since, count) = match slot {
         Some(streak) if streak.is_recent(now) => (streak.since, streak.count + 1),
         _ => (now, 1),
     };
-    *slot = Some(Streak { of, since, last: now, count });
+    *slot = Some(Streak { value, since, last: now, count });
 }
 
 /// The observations from which the health of a peer is derived.
@@ -204,7 +204,7 @@ impl Evidence {
     /// different.
     pub(super) fn note(&mut self, now: Instant, symptom: impl Into<Symptom>) {
         let symptom = symptom.into();
-        self.cause.take_if(|streak| streak.of.label() != symptom.label());
+        self.cause.take_if(|streak| streak.value.label() != symptom.label());
         note(&mut self.cause, now, symptom);
     }
 
@@ -219,7 +219,7 @@ impl Evidence {
     }
 
     /// Returns the time since which the peer evidently does not receive our responses.
-    pub(super) fn deaf_since(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn one_direction_since(&self, now: Instant) -> Option<Instant> {
         self.unconfirmed.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.since)
     }
 
@@ -239,20 +239,21 @@ impl Evidence {
         lacks_path: bool,
         has_session: bool,
     ) -> Condition {
-        let deaf = self.deaf_since(now);
+        let one_direction = self.one_direction_since(now);
         let is_unanswered = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
         let is_unreachable = lacks_path && now >= heard + NO_PATH_TIMEOUT;
         let is_silent = is_unanswered || is_unreachable;
-        let down_since = deaf.or((is_silent || !has_session).then_some(heard));
+        let down_since = one_direction.or((is_silent || !has_session).then_some(heard));
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,
             // The evidence for other causes can be forged, so report them only if the peer is down.
             _ => down_since.is_some(),
         };
-        let cause = self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.of);
-        let symptom = Symptom::foremost([
+        let cause =
+            self.cause.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.value);
+        let symptom = Symptom::most_significant([
             cause.filter(is_certain),
-            deaf.map(|_| Trouble::Deaf.into()),
+            one_direction.map(|_| Trouble::Deaf.into()),
             is_silent.then_some(Trouble::Silent.into()),
         ]);
         Condition { down_since, symptom }

@@ -99,7 +99,7 @@ impl Keyring {
                 let mut sessions =
                     Sessions::new(identity, &slot.key, preshared_key, allocate(), now);
                 if let Some((_, initiation)) = &slot.last_initiation {
-                    sessions.refuse_older_than(initiation);
+                    sessions.restore_replay_protection(initiation);
                 }
                 sessions
             });

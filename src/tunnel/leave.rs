@@ -244,7 +244,7 @@ impl LocalMember {
             hold.dead.append(&mut dead);
             hold.dead.remove(name);
         } else if !dead.is_empty() && !self.is_disabled {
-            info!(member = %list(&dead), "Alertmanager has restarted: telling the peers that its old name has left");
+            info!(member = %format_names(&dead), "Alertmanager has restarted: telling the peers that its old name has left");
             self.hold = Some(Hold { until: now + HOLD_TIME, dead, packets: Vec::new() });
         }
     }
@@ -264,7 +264,7 @@ impl LocalMember {
             return false;
         }
         if self.closed_since.is_none() {
-            info!(member = %list(&self.names), "Alertmanager has exited: telling the peers that it has left");
+            info!(member = %format_names(&self.names), "Alertmanager has exited: telling the peers that it has left");
             self.closed_since = Some(observed);
         }
         true
@@ -313,7 +313,7 @@ fn read_state(data: &[u8], decompressor: &mut Decompressor) -> Option<(StateHead
     (header.nodes > 0).then_some((header, nodes))
 }
 
-fn list(names: &Names) -> String {
+fn format_names(names: &Names) -> String {
     names.keys().map(|name| name.escape_ascii().to_string()).collect::<Vec<_>>().join(", ")
 }
 

@@ -23,7 +23,7 @@ use super::timers::{REKEY_AFTER_TIME, SILENT_AFTER};
 use crate::net::datagram::{Endpoint, Stream};
 
 /// The time for which datagrams on a previous path may still arrive.
-const IN_FLIGHT: Duration = Duration::from_secs(1);
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 /// How long UDP must fail before `status` shows it as blocked. This tolerates one lost keepalive.
 const UDP_BLOCKED_AFTER: Duration = Duration::from_secs(2);
 
@@ -202,7 +202,7 @@ impl PathSelector {
     /// Handles a handshake response, which ends a trial on whichever path it has arrived.
     pub(super) fn end_trial(&mut self, now: Instant) {
         if self.trial.take().is_some() {
-            self.pinned_until = Some(now + IN_FLIGHT);
+            self.pinned_until = Some(now + DRAIN_TIME);
         }
     }
 
@@ -275,13 +275,19 @@ impl PathSelector {
             if self.pinned_until.is_some_and(|until| now < until) {
                 return;
             }
-            self.leave(now, before.address, to.address, was_rotating);
+            self.endpoint_changed(now, before.address, to.address, was_rotating);
         }
         self.current = Some(to);
     }
 
     #[cold]
-    fn leave(&mut self, now: Instant, from: SocketAddr, to: SocketAddr, was_silent: bool) {
+    fn endpoint_changed(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        to: SocketAddr,
+        was_silent: bool,
+    ) {
         debug!(%from, %to, origin = ?self.origin(to), "endpoint changed");
         self.silent.retain(|address| ![from, to].contains(address));
         if was_silent && self.is_listed(from) {
@@ -303,7 +309,7 @@ impl PathSelector {
     ///
     /// `missing` is the number of datagrams that it has skipped, or -1 if it is late and fills a
     /// gap.
-    pub(super) fn score(&mut self, missing: i64) {
+    pub(super) fn update_loss_score(&mut self, missing: i64) {
         self.loss = match missing {
             0 => self.loss.saturating_sub(1),
             ..0 => self.loss.saturating_sub(GAP_PENALTY),
@@ -472,8 +478,8 @@ impl PathSelector {
 
     /// Returns true if the peer has just used TCP. Gaps in its counters then mean reordering or
     /// lost UDP probes.
-    pub(super) fn is_mixed(&self, now: Instant) -> bool {
-        self.tcp.heard_by_tcp.is_some_and(|at| now < at + IN_FLIGHT)
+    pub(super) fn has_recent_tcp(&self, now: Instant) -> bool {
+        self.tcp.heard_by_tcp.is_some_and(|at| now < at + DRAIN_TIME)
     }
 
     /// Returns the directions in which TCP replaces blocked UDP.

@@ -171,7 +171,7 @@ impl Peer {
     fn data_sent(&mut self, cx: &mut Context<'_>) {
         self.counters.tx_packets += 1;
         self.timers.data_sent(cx.now, cx.rng);
-        self.keep_fresh(cx, REKEY_AFTER_TIME);
+        self.rekey_if_due(cx, REKEY_AFTER_TIME);
     }
 
     /// Seals and queues a query, without expecting an acknowledgement.
@@ -280,7 +280,7 @@ impl Peer {
         let Received { opened, missing, is_older, is_newer } = received?;
         if follows_packet && opened != Opened::Keepalive && missing == 0 && !is_older && !is_newer {
             self.counters.rx_bytes += data.len() as u64;
-            self.path.score(0);
+            self.path.update_loss_score(0);
             self.timers.ack_wanted(cx.now);
             return Ok(opened);
         }
@@ -289,7 +289,7 @@ impl Peer {
         if is_older && missing >= 0 && from.stream.is_none() {
             self.detect_duplicate_key(cx.now, from);
         }
-        let missing = if self.path.is_mixed(cx.now) { 0 } else { missing };
+        let missing = if self.path.has_recent_tcp(cx.now) { 0 } else { missing };
         if missing != 0 {
             self.missing += missing;
             let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
@@ -298,7 +298,7 @@ impl Peer {
         let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
         self.received(cx, from, data.len());
         if from.stream.is_none() {
-            self.path.score(missing);
+            self.path.update_loss_score(missing);
         }
         if is_newer {
             // An initiator uses its new session as soon as our response arrives, so the time since
@@ -326,7 +326,7 @@ impl Peer {
         if matches!(opened, Opened::Packet(_)) || is_back {
             self.timers.ack_wanted(cx.now);
         }
-        self.keep_fresh(cx, REKEY_AFTER_TIME_RECEIVING);
+        self.rekey_if_due(cx, REKEY_AFTER_TIME_RECEIVING);
         self.try_better_path(cx);
         Ok(opened)
     }
@@ -420,7 +420,7 @@ impl Peer {
     /// `max_age`.
     ///
     /// `max_age` is at least [`REKEY_AFTER_TIME`].
-    fn keep_fresh(&mut self, cx: &mut Context<'_>, max_age: Duration) {
+    fn rekey_if_due(&mut self, cx: &mut Context<'_>, max_age: Duration) {
         let sessions = self.keys.sessions();
         if sessions.is_some_and(|sessions| sessions.is_fresh(cx.now)) {
             // Almost every packet returns here, without the search in `current`.
@@ -600,8 +600,8 @@ impl Peer {
         if has_missed_us {
             // Send a keepalive to the peer's other endpoints. If one arrives, the peer replies on
             // that path, and we roam to it.
-            for other in self.path.rotation().skip(1).collect::<Vec<_>>() {
-                self.seal_to(cx, other, &[]);
+            for endpoint in self.path.rotation().skip(1).collect::<Vec<_>>() {
+                self.seal_to(cx, endpoint, &[]);
             }
         }
         Ok(())
@@ -625,9 +625,11 @@ impl Peer {
         let Some((at, last)) = self.keys.last_initiation().filter(|(_, last)| *last != old) else {
             return;
         };
-        let time_of = |initiation| cx.identity?.time_of(initiation, self.keys.key());
-        let (Some(before), Some(given)) = (time_of(last), time_of(old)) else { return };
-        let behind = (before + cx.now.saturating_duration_since(at)).saturating_sub(given);
+        let timestamp_of = |initiation| cx.identity?.timestamp_of(initiation, self.keys.key());
+        let (Some(accepted), Some(rejected)) = (timestamp_of(last), timestamp_of(old)) else {
+            return;
+        };
+        let behind = (accepted + cx.now.saturating_duration_since(at)).saturating_sub(rejected);
         if behind > CLOCK_SKEW_THRESHOLD {
             self.evidence.note(cx.now, Trouble::ClockSetBack(behind.as_secs()));
         }
@@ -772,7 +774,7 @@ impl Peer {
         // Report early only if UDP would still count as working at the regular time. Otherwise, the
         // peer would learn of a failure one report later.
         let is_standby = |due| self.path.receives_udp(due) && !self.path.uses_tcp(cx.now);
-        if self.timers.report_near(cx.now).is_some_and(is_standby) {
+        if self.timers.report_due_soon(cx.now).is_some_and(is_standby) {
             self.send_report(cx);
             self.timers.advance_keepalive(cx.now);
         }
@@ -857,7 +859,7 @@ impl Peer {
                     if self.seal(cx, &[]) {
                         // A keepalive triggers a due rekey, as any packet does (kernel: send.c,
                         // `keep_key_fresh`).
-                        self.keep_fresh(cx, REKEY_AFTER_TIME);
+                        self.rekey_if_due(cx, REKEY_AFTER_TIME);
                     } else {
                         self.want_handshake(cx);
                         self.timers.restart_keepalive(cx.now, self.has_session(cx.now));
@@ -870,7 +872,7 @@ impl Peer {
                 }
                 Timer::Expire => {
                     if self.keys.expire(cx.now) {
-                        self.timers.keys_left(cx.now);
+                        self.timers.expire_again(cx.now);
                     }
                 }
             }
@@ -935,7 +937,7 @@ impl Peer {
     }
 
     /// Records evidence from an unauthenticated datagram that seems to be the peer's.
-    pub(super) fn suspect(&mut self, now: Instant, trouble: Trouble) {
+    pub(super) fn record_evidence(&mut self, now: Instant, trouble: Trouble) {
         self.evidence.note(now, trouble);
     }
 
@@ -988,7 +990,7 @@ impl Peer {
         let is_heard = health.has(Cause::OneDirection);
         let is_silent = is_heard || health.has(Cause::Silent);
         let is_isolated = health.down_since.is_some() && !is_heard && self.path.has_no_endpoint();
-        let symptom = Symptom::foremost([
+        let symptom = Symptom::most_significant([
             health.symptom,
             (is_silent && !self.path.has_route()).then_some(Trouble::NoRoute.into()),
             is_isolated.then_some(Trouble::NoEndpoint.into()),
@@ -999,7 +1001,7 @@ impl Peer {
     /// Returns the state of the tunnel for [`Resets`]. It shows an outage seconds before
     /// [`Self::health`] does.
     pub(super) fn link(&self, now: Instant) -> Link {
-        let state = if let Some(since) = self.evidence.deaf_since(now) {
+        let state = if let Some(since) = self.evidence.one_direction_since(now) {
             LinkState::OneDirection(since)
         } else if !self.path.has_destination(now) {
             LinkState::NoPath

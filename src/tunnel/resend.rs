@@ -178,7 +178,7 @@ impl ResendBuffer {
     /// Marks all recent packets as lost, because their acknowledgements may have been false.
     pub(super) fn rewind(&mut self) {
         let mut decompressor = Decompressor::default();
-        self.history.retain(|entry| !names_receiver(&entry.packet, &mut decompressor));
+        self.history.retain(|entry| !announces_receiver(&entry.packet, &mut decompressor));
         self.history.append(&mut self.due);
         self.history.append(&mut self.pending);
         std::mem::swap(&mut self.history, &mut self.pending);
@@ -278,7 +278,7 @@ impl ResendBuffer {
         let history = self
             .history
             .iter()
-            .filter(move |entry| !names_receiver(&entry.packet, &mut decompressor));
+            .filter(move |entry| !announces_receiver(&entry.packet, &mut decompressor));
         let entries = history.chain(&self.due).chain(&self.pending);
         entries.map(|entry| (entry.created, entry.packet.as_slice()))
     }
@@ -327,7 +327,7 @@ impl ResendBuffer {
 /// Returns true if a packet announces a live member at the packet's own destination address.
 ///
 /// Gossip does so just after that member has joined.
-fn names_receiver(packet: &[u8], decompressor: &mut Decompressor) -> bool {
+fn announces_receiver(packet: &[u8], decompressor: &mut Decompressor) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));
     let mut is_named = false;

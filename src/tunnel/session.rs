@@ -84,13 +84,13 @@ pub(super) struct RoundTrip {
 ///
 /// Such a run suggests a live peer that is out of step with us, and not a duplicated datagram.
 #[derive(Default)]
-pub(super) struct Refused {
+pub(super) struct RejectedRun {
     receiver: u32,
     counter: u64,
     count: u32,
 }
 
-impl Refused {
+impl RejectedRun {
     pub(super) fn add(&mut self, receiver: u32, counter: u64) {
         let rises = self.receiver == receiver && self.counter < counter;
         let count = if rises { self.count + 1 } else { 1 };

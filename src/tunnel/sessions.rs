@@ -27,7 +27,7 @@ use x25519_dalek::StaticSecret;
 use super::drops::DropReason;
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
 use super::message::{self, COOKIE_REPLY_LEN, DATA_OVERHEAD, INITIATION_LEN, Message};
-use super::session::{Opened, Received, Refused, RoundTrip, Session};
+use super::session::{Opened, Received, RejectedRun, RoundTrip, Session};
 use super::timers::REKEY_TIMEOUT;
 use super::timestamp;
 use crate::sys::locked::{Locked, wipe_stack};
@@ -41,9 +41,9 @@ pub(super) struct Identity {
     secret: StaticSecret,
     public: x25519_dalek::PublicKey,
     /// Checks mac1 and never asks for a cookie: handshake_limiter.rs decides when one is needed.
-    lenient: Arc<RateLimiter>,
+    mac1_checker: Arc<RateLimiter>,
     /// Checks mac1 and always asks for a cookie.
-    strict: RateLimiter,
+    cookie_checker: RateLimiter,
 }
 
 impl Identity {
@@ -58,8 +58,8 @@ impl Identity {
         let secret = StaticSecret::from(*private_key.as_bytes());
         let public = x25519_dalek::PublicKey::from(&secret);
         Locked::new(Self {
-            lenient: Arc::new(RateLimiter::new(&public, u64::MAX)),
-            strict: RateLimiter::new(&public, 0),
+            mac1_checker: Arc::new(RateLimiter::new(&public, u64::MAX)),
+            cookie_checker: RateLimiter::new(&public, 0),
             secret,
             public,
         })
@@ -70,7 +70,7 @@ impl Identity {
     }
 
     /// Returns the time in an initiation of a peer.
-    pub(super) fn time_of(&self, initiation: &[u8], peer: &PublicKey) -> Option<Duration> {
+    pub(super) fn timestamp_of(&self, initiation: &[u8], peer: &PublicKey) -> Option<Duration> {
         let peer = x25519_dalek::PublicKey::from(*peer.as_bytes());
         let time = timestamp::read(&self.secret, &peer, initiation);
         wipe_stack();
@@ -79,7 +79,7 @@ impl Identity {
 
     /// Checks that a handshake message is for our public key (mac1).
     pub(super) fn check_mac1(&self, message: &[u8]) -> Result<(), DropReason> {
-        match self.lenient.verify_packet(None, message, &mut []) {
+        match self.mac1_checker.verify_packet(None, message, &mut []) {
             Ok(_) => Ok(()),
             Err(_) => Err(DropReason::InvalidMac),
         }
@@ -92,7 +92,7 @@ impl Identity {
         message: &[u8],
         reply: &mut [u8; COOKIE_REPLY_LEN],
     ) -> Result<(), CookieNeeded> {
-        match self.strict.verify_packet(Some(source), message, reply) {
+        match self.cookie_checker.verify_packet(Some(source), message, reply) {
             Ok(_) => Ok(()),
             Err(_) => Err(CookieNeeded),
         }
@@ -119,7 +119,7 @@ pub(super) struct Sessions {
     index: u32,
     tunn: Locked<Tunn>,
     /// The time of the last `Tunn::update_timers`, which `Tunn` uses until the next call.
-    stamp: Instant,
+    tunn_time: Instant,
     /// The sessions in `Tunn`, each at its index modulo [`SESSIONS`].
     established: [Option<Session>; SESSIONS],
     /// The session that seals packets: the newest one that is known to work in both directions.
@@ -134,7 +134,7 @@ pub(super) struct Sessions {
     /// The last local index that `Tunn` has assigned. Each handshake takes the next one.
     last_index: u32,
     /// Datagrams that were refused since the last good one.
-    refused: Refused,
+    rejected: RejectedRun,
 }
 
 struct Initiation {
@@ -142,7 +142,7 @@ struct Initiation {
     at: Instant,
     bytes: [u8; INITIATION_LEN],
     /// True if the initiation was retransmitted.
-    is_repeated: bool,
+    is_retransmitted: bool,
 }
 
 impl Sessions {
@@ -159,13 +159,13 @@ impl Sessions {
         Self {
             index,
             tunn,
-            stamp: now,
+            tunn_time: now,
             established: [None; SESSIONS],
             current: None,
             awaited: None,
             initiations: [None, None],
             last_index: 0,
-            refused: Refused::default(),
+            rejected: RejectedRun::default(),
         }
     }
 
@@ -177,7 +177,7 @@ impl Sessions {
     /// Carries the replay protection for initiations over from the sessions that these replace.
     ///
     /// `newest` is the last initiation that we accepted. It and all older ones are rejected.
-    pub(super) fn refuse_older_than(&mut self, newest: &[u8]) {
+    pub(super) fn restore_replay_protection(&mut self, newest: &[u8]) {
         // Pass the initiation to `Tunn` again, so that it stores the timestamp. We discard the
         // response, so the peer never uses the resulting session. If our private key has changed,
         // `Tunn` rejects the initiation, as it does all older ones.
@@ -197,8 +197,8 @@ impl Sessions {
     /// session that is at least as new.
     pub(super) fn current(&self, now: Instant) -> Option<Session> {
         let mut current = self.usable(now)?;
-        let ours = |session: &Session| session.initiator && session.at >= current.at;
-        let initiator = self.established.iter().flatten().any(ours);
+        let is_ours = |session: &Session| session.initiator && session.at >= current.at;
+        let initiator = self.established.iter().flatten().any(is_ours);
         current.initiator = initiator;
         Some(current)
     }
@@ -230,12 +230,12 @@ impl Sessions {
     ) -> Option<usize> {
         let mut waiting = self.initiations.iter_mut().flatten();
         if let Some(sent) = waiting.find(|sent| retransmit && now < sent.at + REKEY_TIMEOUT) {
-            sent.is_repeated = true;
+            sent.is_retransmitted = true;
             out.get_mut(..INITIATION_LEN)?.copy_from_slice(&sent.bytes);
             return Some(INITIATION_LEN);
         }
         self.update_time(now);
-        self.spare_current();
+        self.skip_current_slot();
         let TunnResult::WriteToNetwork(initiation) =
             self.tunn.format_handshake_initiation(out, true)
         else {
@@ -244,8 +244,8 @@ impl Sessions {
         self.last_index = message::sender_index(initiation)?;
         self.awaited = Some(self.last_index);
         let bytes = initiation.first_chunk().copied()?;
-        let newest = Initiation { index: self.last_index, at: now, bytes, is_repeated: false };
-        self.displace(Some(newest));
+        let newest = Initiation { index: self.last_index, at: now, bytes, is_retransmitted: false };
+        self.shift_initiations(Some(newest));
         Some(INITIATION_LEN)
     }
 
@@ -258,7 +258,7 @@ impl Sessions {
         out: &mut [u8],
     ) -> Result<usize, DropReason> {
         self.update_time(now);
-        self.spare_current();
+        self.skip_current_slot();
         let response = self.tunn.decapsulate(None, initiation, out);
         wipe_stack();
         let TunnResult::WriteToNetwork(response) = response else {
@@ -266,11 +266,11 @@ impl Sessions {
         };
         self.last_index = message::sender_index(response).unwrap_or_default();
         let len = response.len();
-        self.displace(None);
+        self.shift_initiations(None);
         // `Tunn` still accepts a response to our own initiation, but it will no longer discard its
         // sessions if none arrives.
         self.awaited = None;
-        self.add(Session::new(self.last_index, self.stamp, false));
+        self.add(Session::new(self.last_index, self.tunn_time, false));
         Ok(len)
     }
 
@@ -292,7 +292,7 @@ impl Sessions {
             return Err(drop_reason(confirmation, DropReason::InvalidHandshake));
         };
         let len = confirmation.len();
-        let session = Session::new(index, self.stamp, true);
+        let session = Session::new(index, self.tunn_time, true);
         self.awaited.take_if(|awaited| *awaited == index);
         let mut initiations = self.initiations.iter_mut();
         let answered = initiations.find_map(|slot| slot.take_if(|sent| sent.index == index));
@@ -300,7 +300,7 @@ impl Sessions {
         self.switch_to(session);
         let round_trip = answered.map(|sent| RoundTrip {
             time: now.saturating_duration_since(sent.at),
-            is_exact: !sent.is_repeated,
+            is_exact: !sent.is_retransmitted,
         });
         Ok((len, round_trip))
     }
@@ -341,7 +341,7 @@ impl Sessions {
     /// Returns true if the peer sends with counters that it has used before, or in a session that
     /// has ended: it was probably resumed from a memory snapshot.
     pub(super) fn is_desynchronized(&self) -> bool {
-        self.refused.is_conclusive()
+        self.rejected.is_conclusive()
     }
 
     /// Decrypts transport data into `out`, which must be as long as `data`.
@@ -356,11 +356,11 @@ impl Sessions {
         };
         let received = self.open_in(receiver, now, data, out);
         match (&received, message::counter(data)) {
-            (Ok(_), _) => self.refused = Refused::default(),
+            (Ok(_), _) => self.rejected = RejectedRun::default(),
             (
                 Err(DropReason::Replayed | DropReason::UnknownIndex | DropReason::SessionExpired),
                 Some(counter),
-            ) => self.refused.add(receiver, counter),
+            ) => self.rejected.add(receiver, counter),
             _ => {}
         }
         received
@@ -417,7 +417,7 @@ impl Sessions {
     fn update_time(&mut self, now: Instant) {
         let mut keepalive = [0; DATA_OVERHEAD];
         let result = self.tunn.update_timers(&mut keepalive);
-        self.stamp = now;
+        self.tunn_time = now;
         for session in &mut self.established {
             if session.is_some_and(|session| now >= session.usable_until) {
                 *session = None;
@@ -447,13 +447,13 @@ impl Sessions {
     /// Each retry in an outage takes the next of eight slots, and the peer may still use the
     /// current session when it is back. To skip that session's slot, we create an initiation and
     /// discard it.
-    fn spare_current(&mut self) {
+    fn skip_current_slot(&mut self) {
         let next = self.last_index.wrapping_add(1);
         let next_slot = next as usize % SESSIONS;
         if self.current.is_some_and(|session| session.index as usize % SESSIONS == next_slot) {
             self.tunn.format_handshake_initiation(&mut [0; INITIATION_LEN], true);
             self.last_index = next;
-            self.displace(None);
+            self.shift_initiations(None);
         }
     }
 
@@ -461,7 +461,7 @@ impl Sessions {
     /// one.
     ///
     /// `newest` is `None` if that message was a response, or an initiation that we do not send.
-    fn displace(&mut self, newest: Option<Initiation>) {
+    fn shift_initiations(&mut self, newest: Option<Initiation>) {
         let [last, _] = std::mem::take(&mut self.initiations);
         self.initiations = [newest, last];
     }
@@ -494,7 +494,7 @@ fn new_tunn(
         preshared_key.map(|key| *key.as_bytes()),
         None,
         index,
-        Some(identity.lenient.clone()),
+        Some(identity.mac1_checker.clone()),
     ))
 }
 

@@ -47,7 +47,9 @@ impl Symptom {
     }
 
     /// Returns the symptom that takes precedence in the table of causes.
-    pub(super) fn foremost(observed: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
+    pub(super) fn most_significant(
+        observed: impl IntoIterator<Item = Option<Self>>,
+    ) -> Option<Self> {
         observed.into_iter().flatten().max_by_key(|symptom| symptom.cause.precedence())
     }
 }

@@ -61,7 +61,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// One can arrive just after a handshake if both peers initiated at once. A rekey can seem early,
 /// because the initiator counts the age of a session from the moment it sent its initiation.
-const IN_FLIGHT: Duration = Duration::from_secs(1);
+const HANDSHAKE_MARGIN: Duration = Duration::from_secs(1);
 /// Minimum age of a session that is replaced because the peer reuses its counters.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
@@ -116,7 +116,7 @@ const REPEAT_AFTER: Duration = Duration::from_millis(1050);
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// How long we ignore the destination address of the peer's datagrams after our source address has
 /// changed. That is enough for two keepalives, from which the peer learns the new address.
-const SOURCE_CHANGE: Duration = Duration::from_millis(1500);
+const SOURCE_CHANGE_TIME: Duration = Duration::from_millis(1500);
 
 /// Something that is due at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,7 +178,7 @@ pub(super) struct Timers {
     /// The time of the last datagram in a session.
     last_heard: Option<Instant>,
     /// Handshake responses of the peer since its last transport data.
-    only_responses: u32,
+    responses_without_data: u32,
     last_handshake: Option<Instant>,
     /// Initiations sent in the current handshake.
     attempts: u32,
@@ -201,7 +201,7 @@ impl Timers {
             has_gossip,
             persistent_keepalive: 0,
             last_heard: None,
-            only_responses: 0,
+            responses_without_data: 0,
             last_handshake: None,
             attempts: 0,
             wanted_until: None,
@@ -253,7 +253,7 @@ impl Timers {
     /// Handles a reset of the source address, which the kernel chooses again. The next keepalives
     /// tell the peer.
     pub(super) fn source_changed(&mut self, now: Instant) {
-        self.source_changes_until = Some(now + SOURCE_CHANGE);
+        self.source_changes_until = Some(now + SOURCE_CHANGE_TIME);
     }
 
     /// Handles the need for a handshake.
@@ -330,13 +330,13 @@ impl Timers {
         self.responds_slowly =
             round_trip.map_or(self.responds_slowly, |time| time > SLOW_ROUND_TRIP);
         self.last_heard = Some(now);
-        self.only_responses = self.only_responses.saturating_add(1);
+        self.responses_without_data = self.responses_without_data.saturating_add(1);
     }
 
-    /// Handles the peer's first use of a session. `answered` is when we sent the handshake
+    /// Handles the peer's first use of a session. `responded` is when we sent the handshake
     /// response.
-    pub(super) fn confirmed(&mut self, now: Instant, answered: Option<Instant>) {
-        self.responds_slowly = answered.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
+    pub(super) fn confirmed(&mut self, now: Instant, responded: Option<Instant>) {
+        self.responds_slowly = responded.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
     }
 
     /// Handles a session that is ready for packets.
@@ -369,7 +369,7 @@ impl Timers {
     }
 
     /// Schedules another expiry, because a session or an initiation has survived this one.
-    pub(super) fn keys_left(&mut self, now: Instant) {
+    pub(super) fn expire_again(&mut self, now: Instant) {
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
 
@@ -416,7 +416,7 @@ impl Timers {
         // An isolated keepalive does not make a passive peer active. Any WireGuard sends one 10 s
         // after a packet that it has not replied to.
         if !(self.is_passive() && is_keepalive && pause != Pause::None) {
-            self.only_responses = 0;
+            self.responses_without_data = 0;
         }
         pause
     }
@@ -444,7 +444,10 @@ impl Timers {
     /// Schedules the next report. If this one was sent early, the interval counts from its due
     /// time.
     pub(super) fn reported(&mut self, now: Instant) {
-        self.set(Timer::Report, self.report_near(now).unwrap_or(now).max(now) + REPORT_INTERVAL);
+        self.set(
+            Timer::Report,
+            self.report_due_soon(now).unwrap_or(now).max(now) + REPORT_INTERVAL,
+        );
     }
 
     /// Makes the persistent keepalive due now, if it is due within [`KEEPALIVE_LEAD`].
@@ -532,7 +535,7 @@ impl Timers {
     /// Returns true if the peer sends nothing by itself, like other WireGuard implementations when
     /// idle.
     fn is_passive(&self) -> bool {
-        self.only_responses >= PASSIVE_THRESHOLD
+        self.responses_without_data >= PASSIVE_THRESHOLD
     }
 
     /// Returns true if the peer's last handshake was slow, or ours has been unanswered for 5 s.
@@ -555,12 +558,12 @@ impl Timers {
     /// Such a peer has lost its session, or does not receive our datagrams.
     pub(super) fn is_handshake_early(&self, now: Instant) -> bool {
         let age = self.last_handshake.map(|at| now.saturating_duration_since(at));
-        age.is_some_and(|age| age > IN_FLIGHT && age < REKEY_AFTER_TIME - IN_FLIGHT)
+        age.is_some_and(|age| age > HANDSHAKE_MARGIN && age < REKEY_AFTER_TIME - HANDSHAKE_MARGIN)
     }
 
     /// Returns true if the peer has had time to switch to the newest session.
     pub(super) fn is_session_settled(&self, now: Instant) -> bool {
-        self.last_handshake.is_some_and(|at| now >= at + IN_FLIGHT)
+        self.last_handshake.is_some_and(|at| now >= at + HANDSHAKE_MARGIN)
     }
 
     /// Returns true if the newest session is old enough to be replaced ahead of its regular rekey.
@@ -574,7 +577,7 @@ impl Timers {
     }
 
     /// Returns when the next report is due, if that is within [`REPORT_LEAD`].
-    pub(super) fn report_near(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn report_due_soon(&self, now: Instant) -> Option<Instant> {
         self.due.get(Timer::Report as usize)?.filter(|due| *due <= now + REPORT_LEAD)
     }
 

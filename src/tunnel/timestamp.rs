@@ -22,8 +22,8 @@ pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -
     let key = initiation.get(40..88)?;
     let timestamp = initiation.get(88..116)?;
     let chain = hash(&[CONSTRUCTION]);
-    let seen = hash(&[&hash(&[&chain, IDENTIFIER]), PublicKey::from(secret).as_bytes()]);
-    let seen = hash(&[&hash(&[&seen, &ephemeral]), key]);
+    let transcript = hash(&[&hash(&[&chain, IDENTIFIER]), PublicKey::from(secret).as_bytes()]);
+    let transcript = hash(&[&hash(&[&transcript, &ephemeral]), key]);
     let [chain, _] = derive(&chain, &ephemeral)?;
     let shared = secret.diffie_hellman(&PublicKey::from(ephemeral));
     let [chain, _] = derive(&chain, shared.as_bytes())?;
@@ -31,7 +31,7 @@ pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -
     let key = LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &key).ok()?);
     let nonce = Nonce::assume_unique_for_key([0; 12]);
     let mut timestamp = timestamp.to_vec();
-    let text = key.open_in_place(nonce, Aad::from(seen), &mut timestamp).ok()?;
+    let text = key.open_in_place(nonce, Aad::from(transcript), &mut timestamp).ok()?;
     let (seconds, nanos) = text.split_first_chunk()?;
     let seconds = u64::from_be_bytes(*seconds).checked_sub(EPOCH)?;
     Some(Duration::new(seconds, u32::from_be_bytes(nanos.try_into().ok()?)))

@@ -151,7 +151,7 @@ impl IngressProbe {
     /// Marks a result of `Closed` as outdated, because Alertmanager may have started since.
     ///
     /// The result is `Unknown` until the next probe, which is then due within a second.
-    pub(super) fn doubt_refusal(&mut self) {
+    pub(super) fn invalidate_closed(&mut self) {
         self.is_outdated = self.result == GossipPort::Closed;
     }
 

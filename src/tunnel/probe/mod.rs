@@ -47,7 +47,7 @@ struct PeerProbes {
     is_ignored: bool,
     /// True if a response to an ingress probe would miss the interface for a reason other than a
     /// firewall, such as a wrong route.
-    is_blind: bool,
+    is_misrouted: bool,
 }
 
 impl Probes {
@@ -83,7 +83,7 @@ impl Probes {
             // Other programs connect too, so let the next probe decide.
             Step::Syn(_) => {
                 for peer in self.peers.values_mut() {
-                    peer.ingress.doubt_refusal();
+                    peer.ingress.invalidate_closed();
                 }
             }
             Step::Response if flags().is_some_and(|flags| flags & SYN != 0) => {
@@ -127,7 +127,7 @@ impl Probes {
     /// Records for each peer whether the response to an ingress probe can reach the interface.
     pub(super) fn set_can_respond(&mut self, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         for peer in self.peers.values_mut() {
-            peer.is_blind =
+            peer.is_misrouted =
                 peer.ingress.members().is_some_and(|(peer, own)| !can_respond(peer, own));
         }
     }
@@ -140,7 +140,7 @@ impl Probes {
         rng: &mut fastrand::Rng,
         tun: &mut Joiner,
     ) {
-        for peer in self.peers.values_mut().filter(|peer| peer.is_blind) {
+        for peer in self.peers.values_mut().filter(|peer| peer.is_misrouted) {
             // Responses cannot reach the interface, so their absence is no evidence of a firewall.
             peer.ingress.reset();
             peer.syns.reset_incoming();
@@ -150,7 +150,7 @@ impl Probes {
         }
         let was_reliable = self.round.is_reliable();
         self.round = Round::begin(now, rng);
-        for peer in self.peers.values_mut().filter(|peer| !peer.is_blind) {
+        for peer in self.peers.values_mut().filter(|peer| !peer.is_misrouted) {
             if let Some(syn) = peer.ingress.next_syn(&self.round, port, was_reliable) {
                 tun.inject(&syn);
             }
@@ -242,7 +242,7 @@ impl Probes {
         let peer = self.peers.get(&id).filter(|peer| !peer.is_ignored)?;
         let drops_incoming =
             peer.syns.are_incoming_lost(now) || peer.gossip_port() == GossipPort::Dropped;
-        Symptom::foremost([
+        Symptom::most_significant([
             (peer.lost_egress >= EGRESS_LOSS_THRESHOLD).then_some(Trouble::FirewallOut.into()),
             drops_incoming.then_some(Trouble::FirewallIn.into()),
             peer.syns.are_outgoing_lost(now, heard).then_some(Trouble::FirewallThere.into()),

@@ -19,7 +19,7 @@ const LOSS_THRESHOLD: u32 = 3;
 /// ICMP's "destination unreachable", and its code for "fragmentation needed", which no firewall
 /// sends.
 const UNREACHABLE: u8 = 3;
-const TOO_LARGE: u8 = 4;
+const FRAGMENTATION_NEEDED: u8 = 4;
 /// The same type in ICMPv6, where "packet too big" is another type.
 const UNREACHABLE_V6: u8 = 1;
 
@@ -48,7 +48,7 @@ impl Step {
                     _ => None,
                 }
             }
-            (ICMP, _) if byte(0)? == UNREACHABLE && byte(1)? != TOO_LARGE => {
+            (ICMP, _) if byte(0)? == UNREACHABLE && byte(1)? != FRAGMENTATION_NEEDED => {
                 Self::rejection(headers, packet, port)
             }
             (ICMPV6, _) if byte(0)? == UNREACHABLE_V6 => Self::rejection(headers, packet, port),
@@ -222,7 +222,7 @@ mod tests {
         for (kind, code, port, expected) in [
             (UNREACHABLE, 10, PORT, Some(Step::Rejection)),
             (UNREACHABLE, 3, PORT, Some(Step::Rejection)),
-            (UNREACHABLE, TOO_LARGE, PORT, None),
+            (UNREACHABLE, FRAGMENTATION_NEEDED, PORT, None),
             (UNREACHABLE, 10, 9093, None),
             (8, 0, PORT, None),
         ] {

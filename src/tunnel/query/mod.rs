@@ -182,10 +182,10 @@ impl Queries {
         self.sent.retain(|request| cx.now < request.at + REQUEST_TTL);
         let (source, destination) = overlay_addresses(cx, to)?;
         let requester = original.map(|request| request.from);
-        let is_same = |sent: &SentRequest| {
+        let is_duplicate = |sent: &SentRequest| {
             sent.to == to && sent.original.map(|request| request.from) == requester
         };
-        if requester.is_some() && self.sent.iter().any(is_same) {
+        if requester.is_some() && self.sent.iter().any(is_duplicate) {
             return None;
         }
         let limit = original.map_or(cx.mtu, |request| request.length);
