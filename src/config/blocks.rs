@@ -17,7 +17,8 @@ use crate::tunnel::PublicKey;
 
 const ALLOWED_IPS: &str =
     "overlay addresses of that machine, such as [\"10.99.0.2/32\", \"fd00::2/128\"]";
-const SAME_KEY: &str = "on a cloned machine, move private.key away and run `hushwire init`";
+const DUPLICATE_KEY_HINT: &str =
+    "on a cloned machine, move private.key away and run `hushwire init`";
 
 /// Maximum number of public keys for one machine: the old and the new key of a rotation.
 const MAX_KEYS: usize = 2;
@@ -64,7 +65,8 @@ impl<'a> Block<'a> {
         }
 
         let preshared = Preshared::read(&mut section);
-        let keepalive = section.read_old(KEEPALIVE, |value| number(value, 0..=u16::MAX)).is_some();
+        let keepalive =
+            section.read_legacy(KEEPALIVE, |value| number(value, 0..=u16::MAX)).is_some();
         let allow = section.list("allow", values::rule);
         let has_alertmanager = section.read("alertmanager", boolean).unwrap_or(true);
         section.end();
@@ -102,7 +104,7 @@ impl<'a> Block<'a> {
     }
 
     /// Returns true if both blocks have the same key and the same addresses.
-    fn repeats(&self, other: &Self) -> bool {
+    fn is_duplicate_of(&self, other: &Self) -> bool {
         let addresses =
             |block: &Self| block.allowed_ips.iter().map(|(_, net)| *net).collect::<Vec<_>>();
         self.public_keys.iter().any(|(_, key)| other.has_key(key))
@@ -138,10 +140,10 @@ impl Display for Block<'_> {
 
 /// Reports each duplicate block, and returns the other blocks. Otherwise every value of a duplicate
 /// would be reported as a separate conflict.
-pub(super) fn without_repeats<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<Block<'a>> {
+pub(super) fn without_duplicates<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<Block<'a>> {
     let mut blocks = Vec::new();
     for block in all {
-        match blocks.iter().find(|other| block.repeats(other)) {
+        match blocks.iter().find(|other| block.is_duplicate_of(other)) {
             Some(other) => {
                 let error = ValueError::new(format!("this block repeats that of {other}"));
                 block
@@ -156,15 +158,15 @@ pub(super) fn without_repeats<'a>(all: impl Iterator<Item = Block<'a>>) -> Vec<B
 
 /// Reports values that must be unique but appear in two blocks, and warns about lines that have no
 /// effect.
-pub(super) fn compare(blocks: &[Block<'_>]) {
-    compare_names(blocks);
-    compare_keys(blocks);
-    compare_endpoints(blocks);
+pub(super) fn check_conflicts(blocks: &[Block<'_>]) {
+    check_duplicate_names(blocks);
+    check_duplicate_keys(blocks);
+    warn_of_duplicate_endpoints(blocks);
     warn_of_keepalive(blocks);
-    compare_addresses(blocks);
+    check_address_overlaps(blocks);
 }
 
-fn compare_names(blocks: &[Block<'_>]) {
+fn check_duplicate_names(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         if block.name.is_some()
             && let Some(other) = blocks.iter().take(index).find(|other| other.name == block.name)
@@ -176,14 +178,16 @@ fn compare_names(blocks: &[Block<'_>]) {
     }
 }
 
-fn compare_keys(blocks: &[Block<'_>]) {
+fn check_duplicate_keys(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (key_index, (at, key)) in block.public_keys.iter().enumerate() {
-            let is_twice =
+            let is_listed_twice =
                 block.public_keys.iter().take(key_index).any(|(_, earlier)| earlier == key);
             let error = match blocks.iter().take(index).find(|other| other.has_key(key)) {
-                Some(other) => ValueError::new(format!("same as that of {other}")).hint(SAME_KEY),
-                None if is_twice => ValueError::new("the same key twice")
+                Some(other) => {
+                    ValueError::new(format!("same as that of {other}")).hint(DUPLICATE_KEY_HINT)
+                }
+                None if is_listed_twice => ValueError::new("the same key twice")
                     .hint("list the old and the new key, or one alone"),
                 None => continue,
             };
@@ -202,7 +206,7 @@ fn warn_of_keepalive(blocks: &[Block<'_>]) {
 }
 
 /// Reports overlay addresses that overlap with an endpoint, or with those of an earlier block.
-fn compare_addresses(blocks: &[Block<'_>]) {
+fn check_address_overlaps(blocks: &[Block<'_>]) {
     // Endpoint addresses count as taken. If one were an overlay address too, the firewall would
     // drop the tunnel's own datagrams to it.
     let mut owners: Vec<(IpNet, &str, &Block<'_>)> = Vec::new();
@@ -235,17 +239,17 @@ fn compare_addresses(blocks: &[Block<'_>]) {
 pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
     // 0.1 and 0.2 accept neither a list nor `tcp:`. A list with one entry is recognized by its
     // offsets: the entry starts later than the value as a whole.
-    let place = block.section.place(endpoint::KEY);
+    let value_offset = block.section.offset(endpoint::KEY);
     block.endpoints.len() > 1
         || block
             .endpoints
             .iter()
-            .any(|(at, endpoint)| Some(*at) != place || endpoint.protocol == Protocol::Tcp)
+            .any(|(at, endpoint)| Some(*at) != value_offset || endpoint.protocol == Protocol::Tcp)
 }
 
 /// Warns about machines with the same endpoint, where only one of them can be reached. This is not
 /// an error, because one machine may have replaced the other.
-fn compare_endpoints(blocks: &[Block<'_>]) {
+fn warn_of_duplicate_endpoints(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (at, endpoint) in &block.endpoints {
             let mut earlier = blocks.iter().take(index);
@@ -260,17 +264,17 @@ fn compare_endpoints(blocks: &[Block<'_>]) {
 
 /// Warns if this machine does not listen on the port of its own endpoint, or if neither it nor a
 /// peer has an endpoint. `listen_port` is 0 if the file does not set it.
-pub(super) fn compare_with_own_endpoints(blocks: &[Block<'_>], own: usize, listen_port: u16) {
+pub(super) fn check_own_endpoints(blocks: &[Block<'_>], own: usize, listen_port: u16) {
     let Some(block) = blocks.get(own) else { return };
-    let mut by_udp =
+    let mut udp_endpoints =
         block.endpoints.iter().filter(|(_, endpoint)| endpoint.protocol == Protocol::Udp);
-    let port = match by_udp.clone().next() {
+    let port = match udp_endpoints.clone().next() {
         Some((_, first)) if listen_port == 0 => first.port,
         _ => listen_port,
     };
 
     if let Some((at, PeerEndpoint { port: endpoint_port, .. })) =
-        by_udp.find(|(_, endpoint)| endpoint.port != port)
+        udp_endpoints.find(|(_, endpoint)| endpoint.port != port)
     {
         let warning = match listen_port {
             0 => ValueError::new(format!(

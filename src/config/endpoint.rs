@@ -22,7 +22,7 @@ const ALLOWED: &str = "a name, or an address that other machines can reach, with
     \"alert1.example.org:51820\", \"192.0.2.1:51820\", \"[2001:db8::1]:51820\"";
 const ALLOWED_FOR_TCP: &str = "a name, or an address that other machines can reach, with a TCP port: \
     \"tcp:alert1.example.org:443\"";
-const FOR_NAT: &str = "leave the line out for a machine behind NAT";
+const NAT_HINT: &str = "leave the line out for a machine behind NAT";
 /// The prefix of a TCP endpoint.
 const TCP: &str = "tcp:";
 /// Values that templates render for an undefined variable.
@@ -85,17 +85,17 @@ impl FromStr for PeerEndpoint {
     /// before it.
     fn from_str(text: &str) -> Result<Self, ValueError> {
         if text.is_empty() {
-            return Err(ValueError::new("\"\" is not an endpoint").allowed(ALLOWED).hint(FOR_NAT));
+            return Err(ValueError::new("\"\" is not an endpoint").allowed(ALLOWED).hint(NAT_HINT));
         }
 
         let lower = text.to_lowercase();
-        let (protocol, place) = match lower.strip_prefix(TCP) {
+        let (protocol, host_and_port) = match lower.strip_prefix(TCP) {
             // `tcp:` is a prefix only if a host and a port follow. In `tcp:51820`, it is a host
             // name.
             Some(rest) if rest.contains(':') => (Protocol::Tcp, text.split_at(TCP.len()).1),
             _ => (Protocol::Udp, text),
         };
-        if let Some((host, port)) = parse(place) {
+        if let Some((host, port)) = parse(host_and_port) {
             return Ok(Self { protocol, host, port });
         }
 
@@ -126,12 +126,12 @@ fn parse(text: &str) -> Option<(Host, u16)> {
 /// Returns true for a valid DNS name. Underscores are allowed, because container names have them.
 fn is_host_name(text: &str) -> bool {
     let name = text.strip_suffix('.').unwrap_or(text);
-    let are_labels_good =
+    let are_labels_valid =
         name.split('.').all(|label| !label.is_empty() && is_alphanumeric_or(label, "-_"));
 
     // A top-level domain is never a number: 192.0.2.256 is a mistyped address.
     let last = name.rsplit('.').next().unwrap_or_default();
-    are_labels_good && !last.bytes().all(|b| b.is_ascii_digit())
+    are_labels_valid && !last.bytes().all(|b| b.is_ascii_digit())
 }
 
 /// Reads the endpoints of a `[[peer]]` block, each with its position in the file.
@@ -141,7 +141,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
     };
 
     if endpoints.is_empty() {
-        let error = ValueError::new("this list is empty").allowed(ALLOWED).hint(FOR_NAT);
+        let error = ValueError::new("this list is empty").allowed(ALLOWED).hint(NAT_HINT);
         section.error(KEY, error);
     }
     if endpoints.len() > MAX_ENDPOINTS {
@@ -167,7 +167,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
     // a file that version 0.2 has accepted.
     for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.is_unset()) {
         let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
-        section.warn_at(at, KEY, ValueError::new(problem).hint(FOR_NAT));
+        section.warn_at(at, KEY, ValueError::new(problem).hint(NAT_HINT));
     }
     endpoints
 }

@@ -20,7 +20,7 @@ const SHOWN_MAX: usize = 20;
 const HINT: &str = "  hint:    ";
 
 /// The hint for a configuration file that does not exist.
-pub(super) const NOT_COPIED: &str =
+pub(super) const MISSING_FILE_HINT: &str =
     "copy the shared file there, or name another file with --config";
 
 /// An error about one value, with the allowed values and a hint.
@@ -71,7 +71,7 @@ pub struct Errors(String);
 impl Errors {
     /// Returns true if the file does not exist.
     pub(crate) fn is_missing_file(&self) -> bool {
-        self.0.contains(NOT_COPIED)
+        self.0.contains(MISSING_FILE_HINT)
     }
 
     /// Returns the hint of the first error, on one line.
@@ -79,8 +79,8 @@ impl Errors {
         let mut details = self.0.lines().skip(1).take_while(|line| line.starts_with(' '));
         let first = details.find_map(|line| line.strip_prefix(HINT))?;
         let indent = " ".repeat(HINT.len());
-        let further = details.map_while(|line| line.strip_prefix(&indent));
-        Some(further.fold(first.to_owned(), |hint, line| format!("{hint} {line}")))
+        let continuation = details.map_while(|line| line.strip_prefix(&indent));
+        Some(continuation.fold(first.to_owned(), |hint, line| format!("{hint} {line}")))
     }
 }
 
@@ -109,12 +109,12 @@ impl<'a> Report<'a> {
         self.warnings.borrow_mut().push((at, format!("warning: {warning}")));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.errors.borrow().is_empty()
+    pub(super) fn has_errors(&self) -> bool {
+        !self.errors.borrow().is_empty()
     }
 
     /// Returns the line and column of a byte offset. Both start at 1; columns count characters.
-    pub(super) fn place(&self, at: usize) -> (usize, usize) {
+    pub(super) fn line_and_column(&self, at: usize) -> (usize, usize) {
         let before = self.text.get(..at).unwrap_or(self.text);
         let line = before.rsplit('\n').next().unwrap_or_default();
         (before.matches('\n').count() + 1, line.chars().count() + 1)
@@ -155,7 +155,7 @@ impl<'a> Report<'a> {
 
     fn with_position(&self, at: Option<usize>, message: &str) -> String {
         let file = self.path.display();
-        match at.map(|at| self.place(at)) {
+        match at.map(|at| self.line_and_column(at)) {
             Some((line, column)) => format!("{file}:{line}:{column}: {message}"),
             None => format!("{file}: {message}"),
         }
@@ -169,7 +169,7 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// Returns text with control characters escaped, or `(not shown)` if it may contain a secret.
 pub(super) fn printable(text: &str) -> String {
-    if holds_key(text) {
+    if contains_key_material(text) {
         return "(not shown)".to_owned();
     }
 
@@ -182,7 +182,7 @@ pub(super) fn printable(text: &str) -> String {
 ///
 /// A key is recognized by a run of at least 40 base64 or hexadecimal characters. A long path can be
 /// such a run too, so base64 must also have at least three uppercase letters.
-pub(super) fn holds_key(text: &str) -> bool {
+pub(super) fn contains_key_material(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/').any(|part| {
         let capitals = part.bytes().filter(u8::is_ascii_uppercase).count();
         part.len() >= 40 && (capitals >= 3 || part.bytes().all(|b| b.is_ascii_hexdigit()))

@@ -13,7 +13,7 @@ use super::model::Config;
 impl Config {
     /// Returns the overlay address at which the Alertmanager of this machine listens.
     pub(crate) fn own_address(&self) -> Option<IpAddr> {
-        self.choose(&self.own_addresses())
+        self.gossip_address(&self.own_addresses())
     }
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
@@ -21,7 +21,7 @@ impl Config {
     /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer
     /// has only subnets.
     pub(crate) fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
-        self.choose(&single(peer))
+        self.gossip_address(&host_addresses(peer))
     }
 
     /// Returns true if traffic to an address goes through the tunnel or is dropped.
@@ -56,12 +56,12 @@ impl Config {
     }
 
     /// Returns the first address of the family that the members use, or else the first address.
-    fn choose(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
+    fn gossip_address(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
         // Determine the family only if there is a choice. That scans all peers, and this function
         // runs for each peer in each poll.
         let prefers_ipv4 = (addresses.len() > 1).then(|| self.prefers_ipv4());
-        let of_family = addresses.iter().find(|address| Some(address.is_ipv4()) == prefers_ipv4);
-        of_family.or(addresses.first()).copied()
+        let preferred = addresses.iter().find(|address| Some(address.is_ipv4()) == prefers_ipv4);
+        preferred.or(addresses.first()).copied()
     }
 
     /// Returns true if the members use IPv4.
@@ -69,7 +69,7 @@ impl Config {
     /// They use the family that all of them have. If that is both or neither, the first address in
     /// the file decides.
     fn prefers_ipv4(&self) -> bool {
-        let peers = self.peers.iter().map(|peer| (peer.has_alertmanager, single(peer)));
+        let peers = self.peers.iter().map(|peer| (peer.has_alertmanager, host_addresses(peer)));
         let mut machines: Vec<_> = peers.collect();
         let own = self.interface.block.unwrap_or_default().min(machines.len());
         machines.insert(own, (self.interface.has_alertmanager, self.own_addresses()));
@@ -92,7 +92,7 @@ impl Config {
     }
 }
 
-fn single(peer: &Peer) -> Vec<IpAddr> {
+fn host_addresses(peer: &Peer) -> Vec<IpAddr> {
     peer.single_addresses().map(|net| net.addr()).collect()
 }
 

@@ -33,12 +33,13 @@ pub(super) fn original(file: &Path, configuration: &Path, environment: &Environm
 /// On a host whose name ends in `-N`, such as a pod of a StatefulSet, the second candidate is
 /// `N.FILE`. So one Kubernetes Secret can hold the keys of all replicas.
 pub(super) fn credentials(file: &Path, environment: &Environment) -> impl Iterator<Item = PathBuf> {
-    let of_service = environment.service.as_ref().and_then(|service| service.only_copy(file));
+    let service_copy =
+        environment.service.as_ref().and_then(|service| service.runtime_credential(file));
     let own = environment.credentials_directory.iter().flat_map(move |directory| {
-        let of_replica = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));
+        let replica_file = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));
         // A name with `..` could escape the credentials directory.
-        let paths = [Some(directory.join(file)), of_replica.map(|name| directory.join(name))];
+        let paths = [Some(directory.join(file)), replica_file.map(|name| directory.join(name))];
         paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))
     });
-    own.chain(of_service)
+    own.chain(service_copy)
 }

@@ -29,7 +29,7 @@ use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
 
 /// The maximum size of a key file, in bytes. A key and its newline take 45.
 const SIZE_MAX: usize = 4096;
-const NEW_KEY: &str =
+const CREATE_KEY_HINT: &str =
     "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
 
 /// The hints for a key file that cannot be used.
@@ -99,7 +99,7 @@ fn for_this_machine(
 
     let config = for_all?;
     if let Some(own) = own {
-        blocks::compare_with_own_endpoints(&blocks, own, config.interface.listen_port);
+        blocks::check_own_endpoints(&blocks, own, config.interface.listen_port);
     }
 
     let mut config = Config { warnings: report.warnings(), ..config }.for_block(own);
@@ -119,10 +119,10 @@ fn read_keys(
     deployment: &Deployment,
 ) -> Option<(Option<usize>, Keys)> {
     let unreadable = Advice::OwnKey.words(deployment, Machine::This);
-    let hints = Hints { missing: NEW_KEY, unreadable: unreadable.as_deref() };
-    let missing = &Advice::CreatePrivateKey.or(deployment, NEW_KEY);
+    let hints = Hints { missing: CREATE_KEY_HINT, unreadable: unreadable.as_deref() };
+    let missing = &Advice::CreatePrivateKey.or(deployment, CREATE_KEY_HINT);
 
-    let private = find::<PrivateKey>(
+    let private = load_key::<PrivateKey>(
         &key_files.private,
         configuration,
         environment,
@@ -135,21 +135,21 @@ fn read_keys(
     // Without the private key, stop before reading the blocks' preshared keys. We could not skip
     // our own block, whose key file exists only on the peers.
     let private = private?;
-    refuse_published(&private, blocks);
+    refuse_leaked_private_key(&private, blocks);
     let public_key = private.public_key();
     let own = blocks.iter().position(|block| block.has_key(&public_key));
 
     let mut keys =
         Keys { private, preshared: Vec::with_capacity(blocks.len()), standby: BTreeMap::new() };
     for block in blocks.iter().filter(|block| !block.has_key(&public_key)) {
-        let of_block = read_preshared(
+        let block_keys = read_preshared(
             block.preshared.as_ref(),
             &block.section,
             configuration,
             environment,
             hints,
         );
-        let Some(Preshared { first, second }) = of_block.as_ref().or(common.as_ref()) else {
+        let Some(Preshared { first, second }) = block_keys.as_ref().or(common.as_ref()) else {
             keys.preshared.push(None);
             continue;
         };
@@ -172,15 +172,13 @@ fn read_preshared(
     environment: &Environment,
     hints: Hints<'_>,
 ) -> Option<Preshared<PresharedKey>> {
-    Some(
-        files?.load(|file| {
-            section.report(preshared::KEY, find(file, configuration, environment, hints))
-        }),
-    )
+    Some(files?.load(|file| {
+        section.report(preshared::KEY, load_key(file, configuration, environment, hints))
+    }))
 }
 
 /// Reports a block that has our private key in the place of a public one.
-fn refuse_published(private: &PrivateKey, blocks: &[Block<'_>]) {
+fn refuse_leaked_private_key(private: &PrivateKey, blocks: &[Block<'_>]) {
     for block in blocks {
         if block.public_keys.iter().any(|(_, key)| key.as_bytes() == private.as_bytes()) {
             let error = ValueError::new("this is the private key of this machine");
@@ -245,7 +243,7 @@ fn check_address(
 }
 
 /// Reads a key from the service's credentials, or else from its original file.
-fn find<K: FromStr<Err = KeyError>>(
+fn load_key<K: FromStr<Err = KeyError>>(
     file: &Path,
     configuration: &Path,
     environment: &Environment,
@@ -293,7 +291,7 @@ fn find<K: FromStr<Err = KeyError>>(
 
 /// Reads a key file, regardless of its mode.
 pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, ValueError> {
-    read_file(path, Hints { missing: NEW_KEY, unreadable: None })
+    read_file(path, Hints { missing: CREATE_KEY_HINT, unreadable: None })
 }
 
 fn read_file<K: FromStr<Err = KeyError>>(path: &Path, hints: Hints<'_>) -> Result<K, ValueError> {
@@ -309,14 +307,14 @@ fn read_file<K: FromStr<Err = KeyError>>(path: &Path, hints: Hints<'_>) -> Resul
 ///
 /// It works in place, so that no copy of the key stays in memory.
 pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
-    let (mark, is_utf_16) = match text[..] {
+    let (bom_len, is_utf_16) = match text[..] {
         [0xef, 0xbb, 0xbf, ..] => (3, false),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => (2, true),
         [0, _, 0, ..] | [_, 0, _, 0, ..] => (0, true),
         _ => (0, false),
     };
 
-    text.drain(..mark);
+    text.drain(..bom_len);
     if is_utf_16 {
         text.retain(|byte| *byte != 0);
     }

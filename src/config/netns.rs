@@ -11,7 +11,7 @@ use super::text::is_alphanumeric_or;
 /// The default of `socket` in `[docker]`.
 pub const DOCKER_SOCKET: &str = "/run/docker.sock";
 /// The directory in which `ip netns` keeps named namespaces.
-const NAMES: &str = "/run/netns";
+const NETNS_DIRECTORY: &str = "/run/netns";
 /// The largest process ID (`PID_MAX_LIMIT` in Linux).
 const PID_MAX: i32 = 1 << 22;
 
@@ -68,9 +68,9 @@ impl Netns {
             _ if text.contains(char::is_control) => None,
             _ if text.starts_with('/') => Some(Self::At(text.into())),
             Some(("name", name)) => {
-                name_of_ip(name).map(|name| Self::At(Path::new(NAMES).join(name)))
+                ip_netns_name(name).map(|name| Self::At(Path::new(NETNS_DIRECTORY).join(name)))
             }
-            Some(("pid", number)) => number_of_process(number).map(Self::Process),
+            Some(("pid", number)) => parse_pid(number).map(Self::Process),
             Some(("docker", which)) => selector(which)
                 .map(|which| Self::Container(Container { which, socket: socket.to_owned() })),
             _ => None,
@@ -109,11 +109,11 @@ impl fmt::Display for Netns {
     }
 }
 
-fn name_of_ip(text: &str) -> Option<&str> {
+fn ip_netns_name(text: &str) -> Option<&str> {
     (!text.contains('/') && !["", ".", ".."].contains(&text)).then_some(text)
 }
 
-fn number_of_process(text: &str) -> Option<i32> {
+fn parse_pid(text: &str) -> Option<i32> {
     let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|number| is_number && (1..=PID_MAX).contains(number))
 }
@@ -130,8 +130,8 @@ fn selector(text: &str) -> Option<Selector> {
 
 /// Returns true for a name that Docker and podman accept. Container IDs match as well.
 fn is_docker_name(text: &str) -> bool {
-    let begins_well = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    begins_well && is_alphanumeric_or(text, "_.-")
+    let starts_alphanumeric = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+    starts_alphanumeric && is_alphanumeric_or(text, "_.-")
 }
 
 #[cfg(test)]

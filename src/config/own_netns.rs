@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ValueError, quoted};
 use super::netns::Netns;
-use super::service::hint_to_open;
+use super::service::chmod_hint;
 use super::text::{self, OWN_NETNS};
 use crate::sys::file;
 
@@ -38,17 +38,17 @@ impl Netns {
 
 /// Appends the value of `NAME.netns` to the shared text of the configuration at `config`.
 pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> {
-    let mut whole = strip(shared);
+    let mut combined = strip(shared);
     let path = Netns::path_beside(config);
     // Test with `symlink_metadata`, so that a dangling link is reported as unreadable instead of
     // being ignored.
     if path.symlink_metadata().is_err() {
-        return Ok(whole);
+        return Ok(combined);
     }
 
     let bytes = file::read(&path, file::MAX_LEN).map_err(|error| {
         let hint = match error.kind() {
-            ErrorKind::PermissionDenied => hint_to_open(&path),
+            ErrorKind::PermissionDenied => chmod_hint(&path),
             _ => None,
         };
         ValueError::new(format!("{} cannot be read: {error}", path.display()))
@@ -57,12 +57,12 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
     for line in text::plain(&text::decode(&bytes)).lines() {
         let value = value_in(line);
         if !value.is_empty() {
-            whole += OWN_NETNS;
-            whole += &value;
-            whole += "\n";
+            combined += OWN_NETNS;
+            combined += &value;
+            combined += "\n";
         }
     }
-    Ok(whole)
+    Ok(combined)
 }
 
 /// Removes an appended `netns` value from a text. If an operator has restored the last good copy,

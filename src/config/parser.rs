@@ -11,13 +11,13 @@ use ipnet::IpNet;
 use toml::de::{DeTable, DeValue};
 
 use super::blocks::{self, Block};
-use super::error::{Errors, NOT_COPIED, Report, ValueError};
+use super::error::{Errors, MISSING_FILE_HINT, Report, ValueError};
 use super::keyfile::InterfaceKeyFiles;
 use super::model::{Config, KeyFiles};
 use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
-use super::service::hint_to_open;
+use super::service::chmod_hint;
 use super::strict::{self, Strict};
 use super::syntax::document;
 use super::{Interface, Mtu, Rule, own_netns, settings_hash, text, values};
@@ -45,15 +45,15 @@ const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 /// # Errors
 /// The file cannot be read.
 pub fn read(path: &Path) -> Result<String, Errors> {
-    reported(path, read_text(path).and_then(|shared| own_netns::append(&shared, path)))
+    report_read_error(path, read_text(path).and_then(|shared| own_netns::append(&shared, path)))
 }
 
 /// Like [`read`], without this machine's own `netns`, whose file may be invalid.
 pub(crate) fn read_shared(path: &Path) -> Result<String, Errors> {
-    reported(path, read_text(path).map(|text| own_netns::strip(&text)))
+    report_read_error(path, read_text(path).map(|text| own_netns::strip(&text)))
 }
 
-fn reported(path: &Path, text: Result<String, ValueError>) -> Result<String, Errors> {
+fn report_read_error(path: &Path, text: Result<String, ValueError>) -> Result<String, Errors> {
     let report = Report::new(path, "");
     match text {
         Ok(text) => Ok(text),
@@ -67,8 +67,8 @@ fn reported(path: &Path, text: Result<String, ValueError>) -> Result<String, Err
 fn read_text(path: &Path) -> Result<String, ValueError> {
     let bytes = file::read(path, file::MAX_LEN).map_err(|error| {
         let hint = match error.kind() {
-            io::ErrorKind::PermissionDenied => hint_to_open(path),
-            io::ErrorKind::NotFound => Some(NOT_COPIED.to_owned()),
+            io::ErrorKind::PermissionDenied => chmod_hint(path),
+            io::ErrorKind::NotFound => Some(MISSING_FILE_HINT.to_owned()),
             _ => None,
         };
         let hint = hint.unwrap_or_else(|| "name the configuration file with --config".to_owned());
@@ -128,9 +128,9 @@ pub(super) fn read_document<'a>(
     let mut root = Section::root(document, report);
     let mut section = root.section("interface");
 
-    let blocks = blocks::without_repeats(root.sections("peer").into_iter().map(Block::read));
-    blocks::compare(&blocks);
-    let are_blocks_valid = report.is_empty();
+    let blocks = blocks::without_duplicates(root.sections("peer").into_iter().map(Block::read));
+    blocks::check_conflicts(&blocks);
+    let are_blocks_valid = !report.has_errors();
 
     let mut filter_section = root.section("filter");
     let (filter, network) = filter(&mut filter_section, &blocks);
@@ -210,16 +210,20 @@ pub(super) fn read_document<'a>(
         docker_socket: socket,
         metrics,
         warnings: Vec::new(),
-        settings_hash: settings_hash::of(document),
+        settings_hash: settings_hash::compute(document),
     });
     Parsed { for_all, interface: section, key_files: files, address, blocks, are_blocks_valid }
 }
 
-fn key_files(of_interface: &InterfaceKeyFiles, blocks: &[Block<'_>]) -> KeyFiles {
-    let common = of_interface.preshared.as_ref();
+fn key_files(interface_files: &InterfaceKeyFiles, blocks: &[Block<'_>]) -> KeyFiles {
+    let common = interface_files.preshared.as_ref();
     let preshared = blocks.iter().filter_map(|block| block.preshared.as_ref()).chain(common);
     KeyFiles {
-        all: preshared.flat_map(Preshared::files).chain([&of_interface.private]).cloned().collect(),
+        all: preshared
+            .flat_map(Preshared::files)
+            .chain([&interface_files.private])
+            .cloned()
+            .collect(),
         common: common.and_then(|files| files.first.clone()),
         of_blocks: blocks.iter().map(|block| block.preshared.as_ref()?.first.clone()).collect(),
     }

@@ -14,7 +14,7 @@ use crate::tunnel::PublicKey;
 pub type Revoked = BTreeSet<PublicKey>;
 
 /// The length of a key in base64, without the trailing `=`.
-const LENGTH: usize = 43;
+const UNPADDED_KEY_LEN: usize = 43;
 
 impl Config {
     /// Returns the public keys that are missing from the text of a newer file.
@@ -71,7 +71,7 @@ fn keys(text: &str) -> BTreeSet<PublicKey> {
     let text = plain(text);
     let code = text.lines().filter_map(|line| line.split('#').next());
     code.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/'))
-        .filter(|word| word.len() == LENGTH)
+        .filter(|word| word.len() == UNPADDED_KEY_LEN)
         .filter_map(|word| format!("{word}=").parse().ok())
         .collect()
 }

@@ -31,7 +31,7 @@ pub(super) struct Section<'a> {
     /// The keys that were read.
     known: Vec<&'static str>,
     /// The legacy keys that were read. Errors do not suggest them.
-    old: Vec<&'static str>,
+    legacy: Vec<&'static str>,
     report: &'a Report<'a>,
 }
 
@@ -39,11 +39,11 @@ impl<'a> Section<'a> {
     /// Opens the top level of the file.
     pub(super) fn root(table: &'a DeTable<'a>, report: &'a Report<'a>) -> Self {
         let name = "at the top level".to_owned();
-        Self { name, table: Some(table), at: None, known: Vec::new(), old: Vec::new(), report }
+        Self { name, table: Some(table), at: None, known: Vec::new(), legacy: Vec::new(), report }
     }
 
     fn open(&self, name: String, table: Option<&'a DeTable<'a>>, at: Option<usize>) -> Self {
-        Self { name, table, at, known: Vec::new(), old: Vec::new(), report: self.report }
+        Self { name, table, at, known: Vec::new(), legacy: Vec::new(), report: self.report }
     }
 
     /// Opens the section `[key]`.
@@ -55,7 +55,7 @@ impl<'a> Section<'a> {
             table.ok_or_else(|| wrong_type(value, format!("one section [{key}]")))
         });
 
-        let at = table.and_then(|_| self.place(key));
+        let at = table.and_then(|_| self.offset(key));
         self.open(format!("in [{key}]"), table, at)
     }
 
@@ -63,7 +63,7 @@ impl<'a> Section<'a> {
     pub(super) fn sections(&mut self, key: &'static str) -> Vec<Self> {
         // Also accept `[peer]` with single brackets, which is valid TOML if there is only one
         // machine.
-        let at = self.place(key).unwrap_or_default();
+        let at = self.offset(key).unwrap_or_default();
         let tables = self.read(key, |value| {
             if let Some(table) = value.as_table().filter(|table| table.contains_key("public_key")) {
                 return Ok(vec![(table, at)]);
@@ -95,12 +95,12 @@ impl<'a> Section<'a> {
     }
 
     /// Reads the value of a key that only earlier versions needed.
-    pub(super) fn read_old<T>(
+    pub(super) fn read_legacy<T>(
         &mut self,
         key: &'static str,
         read: impl FnOnce(&'a DeValue<'a>) -> Result<T, ValueError>,
     ) -> Option<T> {
-        self.old.push(key);
+        self.legacy.push(key);
         self.value(key, read)
     }
 
@@ -142,7 +142,7 @@ impl<'a> Section<'a> {
         key: &'static str,
         read: impl Fn(&str) -> Result<T, ValueError>,
     ) -> Option<Vec<(usize, T)>> {
-        let at = self.place(key).unwrap_or_default();
+        let at = self.offset(key).unwrap_or_default();
         let list = self.read(key, |value| match value.as_array() {
             Some(list) => Ok(list.iter().map(|item| (item.span().start, item.get_ref())).collect()),
             None if value.is_str() => Ok(vec![(at, value)]),
@@ -173,12 +173,12 @@ impl<'a> Section<'a> {
 
     /// Reports an error for a key. A missing key is reported at the header of its section.
     pub(super) fn error(&self, key: &str, error: ValueError) {
-        self.report.add(self.place(key).or(self.at), format_args!("{key}: {error}"));
+        self.report.add(self.offset(key).or(self.at), format_args!("{key}: {error}"));
     }
 
     /// Warns about a value that is still usable.
     pub(super) fn warn(&self, key: &str, warning: ValueError) {
-        self.report.warn(self.place(key).or(self.at), format_args!("{key}: {warning}"));
+        self.report.warn(self.offset(key).or(self.at), format_args!("{key}: {warning}"));
     }
 
     /// Warns about a position within the value of a key.
@@ -193,7 +193,7 @@ impl<'a> Section<'a> {
 
     /// Returns the line of the section's header.
     pub(super) fn line(&self) -> usize {
-        let (line, _) = self.report.place(self.at.unwrap_or_default());
+        let (line, _) = self.report.line_and_column(self.at.unwrap_or_default());
         line
     }
 
@@ -202,7 +202,7 @@ impl<'a> Section<'a> {
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
             let at = key.span().start;
             let key = key.get_ref().as_ref();
-            if !self.known.contains(&key) && !self.old.contains(&key) {
+            if !self.known.contains(&key) && !self.legacy.contains(&key) {
                 let error = ValueError::new(format!("unknown key {}", self.name));
                 let mut error = error.allowed(self.known.join(", "));
                 if let Some(hint) = self.hint(key) {
@@ -214,7 +214,7 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the position of a key's value.
-    pub(super) fn place(&self, key: &str) -> Option<usize> {
+    pub(super) fn offset(&self, key: &str) -> Option<usize> {
         Some(self.table?.get(key)?.span().start)
     }
 

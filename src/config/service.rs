@@ -35,10 +35,10 @@ impl ServiceUser {
         }
 
         let netns = Netns::path_beside(report.path);
-        if let Some(hint) = hint_to_open(report.path) {
+        if let Some(hint) = chmod_hint(report.path) {
             let problem = format!("{}.service cannot read this file", self.name);
             report.add(None, ValueError::new(problem).hint(hint));
-        } else if let Some(hint) = hint_to_open(&netns) {
+        } else if let Some(hint) = chmod_hint(&netns) {
             let problem = format!("{}.service cannot read {}", self.name, netns.display());
             report.add(None, ValueError::new(problem).hint(hint));
         }
@@ -52,7 +52,7 @@ impl ServiceUser {
     }
 
     /// Returns the running service's copy of a key, if the unit names no plaintext file for it.
-    pub(super) fn only_copy(&self, file: &Path) -> Option<PathBuf> {
+    pub(super) fn runtime_credential(&self, file: &Path) -> Option<PathBuf> {
         // Go through the root of PID 1, because the unit's sandbox hides them from `ExecReload=`.
         let copies = PathBuf::from(format!("/proc/1/root/run/credentials/{}.service", self.name));
         self.source(file)?.is_relative().then(|| copies.join(file))
@@ -103,7 +103,7 @@ impl ServiceUser {
 
 /// Returns a hint with the commands that make a configuration world-readable; `None` if it already
 /// is. That is safe, because a configuration contains no secrets.
-pub(super) fn hint_to_open(configuration: &Path) -> Option<String> {
+pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
     let mut commands = Vec::new();
     for part in path.ancestors() {

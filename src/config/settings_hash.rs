@@ -11,7 +11,7 @@ use super::text::{self, plain_value};
 const UNORDERED: [&str; 4] = ["allow", "network", "peer", "strict"];
 
 /// Returns the hash of a valid document.
-pub(super) fn of(document: &DeTable<'_>) -> u64 {
+pub(super) fn compute(document: &DeTable<'_>) -> u64 {
     text::hash(&table(document))
 }
 

@@ -67,7 +67,7 @@ impl Site {
         let site = &self.name;
         let pod = match (self.ordinal_of(owner), ordinal) {
             (Some(_), None) => return Ok(()),
-            (Some(of_key), Some(ordinal)) if of_key == ordinal => return Ok(()),
+            (Some(key_ordinal), Some(ordinal)) if key_ordinal == ordinal => return Ok(()),
             (_, Some(ordinal)) => format!("{site}-{ordinal}"),
             (None, None) => format!("in {site}"),
         };

@@ -52,9 +52,9 @@ impl Strict {
 /// Validates a user name or a uid.
 pub(crate) fn user(text: &str) -> Result<String, ValueError> {
     let is_name = text::is_alphanumeric_or(text, "_-.@$");
-    let is_switch =
-        ["yes", "no", "on", "off"].iter().any(|switch| text.eq_ignore_ascii_case(switch));
-    if text.is_empty() || text.starts_with('-') || is_switch || !is_name {
+    let looks_like_boolean =
+        ["yes", "no", "on", "off"].iter().any(|word| text.eq_ignore_ascii_case(word));
+    if text.is_empty() || text.starts_with('-') || looks_like_boolean || !is_name {
         return Err(invalid(format!("{} is not a user", quoted(text))));
     }
     Ok(text.to_owned())

@@ -5,7 +5,7 @@
 
 use toml::de::{DeTable, Error};
 
-use super::error::{Errors, Report, ValueError, holds_key};
+use super::error::{Errors, Report, ValueError, contains_key_material};
 
 const WG_QUICK_HINT: &str =
     "write one file for all machines, with a block for each, this one included";
@@ -34,7 +34,7 @@ pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable
     let (at, error) = if let Some(at) = wg_quick_line(text) {
         let problem = "this is written for wg-quick, and hushwire reads TOML";
         (at, ValueError::new(problem).hint(WG_QUICK_HINT).table(&WG_QUICK))
-    } else if holds_key(text) && text.trim().lines().count() == 1 {
+    } else if contains_key_material(text) && text.trim().lines().count() == 1 {
         let hint = "name the configuration file with --config";
         (0, ValueError::new("this is a key file").hint(hint))
     } else {
@@ -76,7 +76,7 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         ["true", "false"].into_iter().any(|boolean| word.eq_ignore_ascii_case(boolean));
 
     match problem {
-        _ if are_numbers(after) => {
+        _ if starts_with_several_numbers(after) => {
             not_toml(at, "numbers without a comma between them", "write a list: key = [1, 2]")
         }
         "duplicate key" if !line.trim_start().starts_with('[') => {
@@ -165,7 +165,7 @@ fn is_filter_header(line: &str) -> bool {
 }
 
 /// Returns true if the text begins with a value of several numbers.
-fn are_numbers(text: &str) -> bool {
+fn starts_with_several_numbers(text: &str) -> bool {
     let value = text.split([',', ']', '#', '\n']).next().unwrap_or_default();
     let mut numbers = value.split_whitespace();
     numbers.clone().count() > 1

@@ -39,14 +39,14 @@ fn shared(text: &str) -> &str {
 pub fn plain(text: &str) -> Cow<'_, str> {
     let text = shared(text);
     // Classic Mac OS ends lines with a bare `\r`.
-    let has_other_newlines = text.contains('\r') && !text.contains('\n');
+    let has_cr_newlines = text.contains('\r') && !text.contains('\n');
     let is_fenced = text.trim_start().starts_with(FENCE);
-    if text.is_ascii() && !has_other_newlines && !is_fenced {
+    if text.is_ascii() && !has_cr_newlines && !is_fenced {
         return text.into();
     }
 
     let mut visible = text.replace(is_invisible, "");
-    if has_other_newlines {
+    if has_cr_newlines {
         visible = visible.replace('\r', "\n");
     }
     if is_fenced {

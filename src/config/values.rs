@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::error::{ValueError, holds_key, quoted};
+use super::error::{ValueError, contains_key_material, quoted};
 use super::network::is_specific;
 use super::text::is_alphanumeric_or;
 use crate::tunnel::{KEY_BASE64_LEN, PublicKey};
@@ -80,8 +80,8 @@ pub fn interface_name(text: &str) -> Result<String, ValueError> {
 /// # Errors
 /// The name contains characters that are special in a shell or a log line.
 pub fn machine_name(text: &str) -> Result<String, ValueError> {
-    let begins_well = text.starts_with(|c: char| c.is_ascii_alphanumeric());
-    if begins_well && text.len() <= MACHINE_NAME_MAX && is_alphanumeric_or(text, "_.-") {
+    let starts_alphanumeric = text.starts_with(|c: char| c.is_ascii_alphanumeric());
+    if starts_alphanumeric && text.len() <= MACHINE_NAME_MAX && is_alphanumeric_or(text, "_.-") {
         return Ok(text.to_owned());
     }
 
@@ -161,13 +161,13 @@ fn prefix(text: &str) -> Result<IpNet, ValueError> {
 /// # Errors
 /// The text is not a key, or is a low-order point, which has no private key.
 pub fn public_key(text: &str) -> Result<PublicKey, ValueError> {
-    let mut whole: String = text.split_whitespace().collect();
+    let mut base64: String = text.split_whitespace().collect();
     // Restore a missing `=` at the end, which a double click on the key does not select.
-    if whole.len() + 1 == KEY_BASE64_LEN && !whole.ends_with('=') {
-        whole.push('=');
+    if base64.len() + 1 == KEY_BASE64_LEN && !base64.ends_with('=') {
+        base64.push('=');
     }
 
-    let reason = match whole.parse().or_else(|_| text.parse::<PublicKey>()) {
+    let reason = match base64.parse().or_else(|_| text.parse::<PublicKey>()) {
         Ok(key) if !key.is_low_order() => return Ok(key),
         Ok(_) => "no private key belongs to it".to_owned(),
         Err(error) => error.to_string(),
@@ -262,7 +262,7 @@ pub fn socket(text: &str) -> Result<PathBuf, ValueError> {
 /// # Errors
 /// The text is empty, or is a key.
 pub fn key_file(text: &str) -> Result<PathBuf, ValueError> {
-    if holds_key(text) {
+    if contains_key_material(text) {
         return Err(ValueError::new("this is a key, and not the path of a key file")
             .hint("other users could read the key in this file: rotate it"));
     }
@@ -275,14 +275,14 @@ pub fn key_file(text: &str) -> Result<PathBuf, ValueError> {
 pub(super) fn invalid(kind: &str, given: &str, allowed: &str) -> ValueError {
     let error =
         ValueError::new(format!("{} is not a valid {kind}", quoted(given))).allowed(allowed);
-    match oversight(given) {
+    match hidden_mistake_hint(given) {
         Some(hint) => error.hint(hint),
         None => error,
     }
 }
 
 /// Returns a hint for a mistake that is hard to see in the value.
-fn oversight(given: &str) -> Option<String> {
+fn hidden_mistake_hint(given: &str) -> Option<String> {
     if given.is_empty() {
         return Some("leave it out if there is no value".to_owned());
     }
