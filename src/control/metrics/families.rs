@@ -21,8 +21,9 @@ pub enum Format {
 impl Format {
     /// Returns the format for a client with these values of the `Accept` header.
     pub fn accepted<'a>(mut values: impl Iterator<Item = &'a str>) -> Self {
-        let is_open = values.any(|value| value.contains("application/openmetrics-text"));
-        if is_open { Self::OpenMetrics } else { Self::Text }
+        let accepts_openmetrics =
+            values.any(|value| value.contains("application/openmetrics-text"));
+        if accepts_openmetrics { Self::OpenMetrics } else { Self::Text }
     }
 
     pub fn content_type(self) -> &'static str {

@@ -42,7 +42,7 @@ use families::{Format, render};
 pub use crate::compat::control::serve_metrics as serve;
 
 /// Timeout of a connection, which carries one request. Prometheus waits 10 s by default.
-const DEADLINE: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum request size, in bytes: the smallest limit that hyper allows. Prometheus sends less than
 /// 1 KiB.
 const REQUEST_LIMIT: usize = 8 << 10;
@@ -122,7 +122,7 @@ pub(crate) async fn serve_typed(listener: TcpListener, calls: mpsc::Sender<Typed
 async fn serve_client(stream: TcpStream, calls: mpsc::Sender<TypedCall>) {
     let service = service_fn(|request| {
         let calls = calls.clone();
-        async move { Ok::<_, Infallible>(answer(&request, &calls).await) }
+        async move { Ok::<_, Infallible>(handle_request(&request, &calls).await) }
     });
     let connection = http1::Builder::new()
         .keep_alive(false)
@@ -130,10 +130,10 @@ async fn serve_client(stream: TcpStream, calls: mpsc::Sender<TypedCall>) {
         .serve_connection(TokioIo::new(stream), service);
     // Do not log errors: a slow client, or one that does not speak HTTP, is not the operator's
     // problem.
-    let _ = timeout(DEADLINE, connection).await;
+    let _ = timeout(CONNECTION_TIMEOUT, connection).await;
 }
 
-async fn answer(
+async fn handle_request(
     request: &Request<Incoming>,
     calls: &mpsc::Sender<TypedCall>,
 ) -> Response<Full<Bytes>> {

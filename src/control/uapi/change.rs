@@ -119,9 +119,10 @@ pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
     text.push_str("set=1\n");
     // Write the device's settings first, because every line after a `public_key` line applies to
     // that peer.
-    let is_of_peer = |change: &&Change| matches!(change, Change::Peer(_) | Change::RemovePeer(_));
-    let of_device = changes.iter().filter(|change| !is_of_peer(change));
-    for change in of_device.chain(changes.iter().filter(is_of_peer)) {
+    let is_peer_change =
+        |change: &&Change| matches!(change, Change::Peer(_) | Change::RemovePeer(_));
+    let device_changes = changes.iter().filter(|change| !is_peer_change(change));
+    for change in device_changes.chain(changes.iter().filter(is_peer_change)) {
         // Writing into a String cannot fail.
         let _ = write_change(&mut text, change);
     }
@@ -132,7 +133,7 @@ pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
 fn write_change(text: &mut String, change: &Change) -> fmt::Result {
     match change {
         Change::PrivateKey(key) => {
-            let key = key.as_ref().map_or_else(no_key, PrivateKey::to_hex);
+            let key = key.as_ref().map_or_else(zero_key, PrivateKey::to_hex);
             writeln!(text, "private_key={}", *key)
         }
         Change::ListenPort(port) => writeln!(text, "listen_port={port}"),
@@ -144,7 +145,7 @@ fn write_change(text: &mut String, change: &Change) -> fmt::Result {
 }
 
 /// Returns the all-zero key in hexadecimal, which in this protocol removes a key.
-fn no_key() -> Zeroizing<String> {
+fn zero_key() -> Zeroizing<String> {
     Zeroizing::new("0".repeat(2 * KEY_LEN))
 }
 
@@ -154,7 +155,7 @@ fn write_peer(text: &mut String, peer: &PeerChange) -> fmt::Result {
         writeln!(text, "update_only=true")?;
     }
     if let Some(key) = &peer.preshared_key {
-        let key = key.as_ref().map_or_else(no_key, PresharedKey::to_hex);
+        let key = key.as_ref().map_or_else(zero_key, PresharedKey::to_hex);
         writeln!(text, "preshared_key={}", *key)?;
     }
     if let Some(endpoint) = peer.endpoint {

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
 use super::directory::{connect_path, may_be_served};
-use super::reply::{LABEL, SECOND_PRESHARED_KEY};
+use super::reply::{LABEL_PREFIX, SECOND_PRESHARED_KEY};
 use super::{ReloadOutcome, SOCKET_DIRECTORY};
 use crate::health::cluster::Cluster;
 use crate::health::outages::record::MachineRecord;
@@ -22,9 +22,9 @@ use crate::health::status::Status;
 use crate::sys::timed_stream::TimedStream;
 use crate::tunnel::{PresharedKey, PublicKey};
 
-const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a reload. It starts a process, which can be slow on a busy machine.
-const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum reply size, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
 
@@ -77,7 +77,7 @@ impl ClientError {
 /// # Errors
 /// There is no valid reply within 2 s.
 pub fn fetch_status(interface: &str) -> Result<Status, ClientError> {
-    fetch_status_within(interface, STATUS_DEADLINE)
+    fetch_status_within(interface, STATUS_TIMEOUT)
 }
 
 /// Returns the status, as [`fetch_status`] does, with a shorter deadline. The deadline must not be
@@ -86,7 +86,7 @@ pub fn fetch_status(interface: &str) -> Result<Status, ClientError> {
 /// # Errors
 /// There is no valid reply in time.
 pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status, ClientError> {
-    call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE))
+    call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_TIMEOUT))
 }
 
 /// Returns what all machines see of each other. The hushwire that has this interface queries them
@@ -95,12 +95,12 @@ pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status
 /// # Errors
 /// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
 pub fn fetch_cluster(interface: &str) -> Result<Cluster, ClientError> {
-    call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_DEADLINE)
+    call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_TIMEOUT)
 }
 
 /// Like [`fetch_status`], with the typed state.
 pub(crate) fn fetch_state(interface: &str) -> Result<DaemonState, ClientError> {
-    fetch_state_within(interface, STATUS_DEADLINE)
+    fetch_state_within(interface, STATUS_TIMEOUT)
 }
 
 /// Like [`fetch_status_within`], with the typed state.
@@ -109,13 +109,13 @@ pub(crate) fn fetch_state_within(
     deadline: Duration,
 ) -> Result<DaemonState, ClientError> {
     let reply =
-        call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_DEADLINE));
+        call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_TIMEOUT));
     reply.map(AnyVersion::<_, Status>::into_typed)
 }
 
 /// Like [`fetch_cluster`], with the typed state.
 pub(crate) fn fetch_cluster_state(interface: &str) -> Result<ClusterState, ClientError> {
-    let reply = call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_DEADLINE);
+    let reply = call(Path::new(SOCKET_DIRECTORY), interface, "cluster", STATUS_TIMEOUT);
     reply.map(AnyVersion::<_, Cluster>::into_typed)
 }
 
@@ -148,19 +148,19 @@ pub fn fetch_outages(
     to: u64,
 ) -> Result<Vec<MachineRecord>, ClientError> {
     let times = format!("{from}-{to}");
-    call_with(Path::new(SOCKET_DIRECTORY), interface, "outages", &times, STATUS_DEADLINE)
+    call_with(Path::new(SOCKET_DIRECTORY), interface, "outages", &times, STATUS_TIMEOUT)
 }
 
 /// Returns the cluster label that the hushwire of this interface has seen in the gossip of its
 /// Alertmanager.
 pub(crate) fn fetch_label(interface: &str) -> Option<String> {
-    let stream = request_settings(interface).ok()?;
+    let stream = send_get_request(interface).ok()?;
     // Read byte by byte and stop after the label, so that the private key on the next line never
     // enters this process.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut name = Vec::new();
     let mut line = String::new();
-    reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL.as_bytes())?;
+    reply.read_until(b'=', &mut name).ok().filter(|_| name == LABEL_PREFIX.as_bytes())?;
     reply.read_line(&mut line).ok()?;
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
@@ -170,7 +170,7 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
 pub(crate) fn fetch_preshared_keys(
     interface: &str,
 ) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {
-    let stream = request_settings(interface).ok()?;
+    let stream = send_get_request(interface).ok()?;
     // Read byte by byte, so that the keys are only ever in `line`, which is wiped when dropped.
     let mut reply = BufReader::with_capacity(1, stream);
     let mut line = Zeroizing::new(String::with_capacity(1024));
@@ -192,9 +192,9 @@ pub(crate) fn fetch_preshared_keys(
 }
 
 /// Sends WireGuard's `get` request, and returns the stream with the reply.
-fn request_settings(interface: &str) -> io::Result<TimedStream> {
+fn send_get_request(interface: &str) -> io::Result<TimedStream> {
     let path = connect_path(Path::new(SOCKET_DIRECTORY), interface);
-    let mut stream = TimedStream::unix(&path, STATUS_DEADLINE)?;
+    let mut stream = TimedStream::unix(&path, STATUS_TIMEOUT)?;
     stream.write_all(b"get=1\n\n")?;
     Ok(stream)
 }
@@ -204,7 +204,7 @@ fn request_settings(interface: &str) -> io::Result<TimedStream> {
 /// # Errors
 /// There is no valid reply within 60 s.
 pub fn request_reload(interface: &str) -> Result<ReloadOutcome, ClientError> {
-    call(Path::new(SOCKET_DIRECTORY), interface, "reload", RELOAD_DEADLINE)
+    call(Path::new(SOCKET_DIRECTORY), interface, "reload", RELOAD_TIMEOUT)
 }
 
 /// Sends the request `operation=1`, and returns the JSON of the line `operation=` in the reply.

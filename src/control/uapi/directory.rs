@@ -32,8 +32,8 @@ pub(super) fn listen_path(interface: &str) -> PathBuf {
 /// Returns the path to which a client connects. The service stays reachable if its link in `shared`
 /// is missing.
 pub(super) fn connect_path(shared: &Path, interface: &str) -> PathBuf {
-    let of_service = socket_path(Path::new(SERVICE_DIRECTORY), interface);
-    if is_served(&of_service) { of_service } else { socket_path(shared, interface) }
+    let service_socket = socket_path(Path::new(SERVICE_DIRECTORY), interface);
+    if is_served(&service_socket) { service_socket } else { socket_path(shared, interface) }
 }
 
 /// Returns the interfaces that have a control socket, which may be stale.

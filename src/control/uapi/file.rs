@@ -51,7 +51,7 @@ impl BindError {
             Self::System(path, error) => {
                 let problem = format!("cannot listen on {}: {error}", path.display());
                 let fix = match error.kind() {
-                    io::ErrorKind::PermissionDenied => fix_for_denial(path, deployment),
+                    io::ErrorKind::PermissionDenied => permission_denied_fix(path, deployment),
                     io::ErrorKind::ReadOnlyFilesystem => tmpfs_fix(deployment),
                     _ => return problem,
                 };
@@ -67,7 +67,7 @@ fn tmpfs_fix(deployment: &Deployment) -> String {
 
 /// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
 /// has dropped the capability to bypass file permissions.
-fn fix_for_denial(path: &Path, deployment: &Deployment) -> String {
+fn permission_denied_fix(path: &Path, deployment: &Deployment) -> String {
     let directory = path.parent().unwrap_or(path);
     let user = geteuid();
     match fs::metadata(directory).map(|metadata| metadata.uid()) {

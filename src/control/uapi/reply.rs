@@ -114,14 +114,14 @@ pub fn render_get(
 
 /// The first line of a reply to `get=1` may begin with this, followed by the cluster label in
 /// hexadecimal.
-pub(super) const LABEL: &str = "gossip_label=";
+pub(super) const LABEL_PREFIX: &str = "gossip_label=";
 
 /// Adds the cluster label to a reply to `get=1`, unless it is empty.
 pub(crate) fn with_label(text: Zeroizing<String>, label: &[u8]) -> Zeroizing<String> {
     if label.is_empty() {
         return text;
     }
-    Zeroizing::new([LABEL, &base16ct::lower::encode_string(label), "\n", &text].concat())
+    Zeroizing::new([LABEL_PREFIX, &base16ct::lower::encode_string(label), "\n", &text].concat())
 }
 
 /// The name of a line with a peer's public key and its second preshared key. `wg` ignores it.

@@ -18,9 +18,9 @@ use crate::control::listener;
 use crate::sys::sandbox;
 
 /// Time for a client to send a complete request, counted from its connection or its last reply.
-const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a client to read its reply.
-const REPLY_DEADLINE: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum request size, in bytes. 65,280 allowed IPs of each family take at most 7 MB.
 const REQUEST_LIMIT: usize = 64 << 20;
 /// Maximum line length, in bytes. Valid lines have at most 79.
@@ -66,12 +66,12 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
     if stream.peer_cred().ok().and_then(|peer| peer.pid()).is_some_and(sandbox::is_untrusted) {
         return tracing::debug!("control socket: the resolver is refused");
     }
-    let mut incoming = Incoming::new();
+    let mut reader = RequestReader::new();
     loop {
-        let request = match timeout(REQUEST_DEADLINE, incoming.request(&mut stream)).await {
+        let request = match timeout(REQUEST_TIMEOUT, reader.request(&mut stream)).await {
             Ok(Some(request)) => request,
-            Err(_) if incoming.parser.is_in_request() => {
-                incoming.ended = true;
+            Err(_) if reader.parser.is_in_request() => {
+                reader.ended = true;
                 Err(Errno::Protocol)
             }
             Ok(None) | Err(_) => return,
@@ -85,13 +85,13 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
         if let TypedReply::Plain(Reply::Refused(errno)) = reply {
             tracing::debug!(?errno, "control socket: request refused");
         }
-        let (body, end) = reply.into_text();
+        let (body, trailer) = reply.into_text();
         let send = async {
             stream.write_all(body.as_bytes()).await?;
-            stream.write_all(end.as_bytes()).await
+            stream.write_all(trailer.as_bytes()).await
         };
-        match timeout(REPLY_DEADLINE, send).await {
-            Ok(Ok(())) if !incoming.ended => {}
+        match timeout(REPLY_TIMEOUT, send).await {
+            Ok(Ok(())) if !reader.ended => {}
             _ => return,
         }
     }
@@ -112,7 +112,7 @@ pub(crate) async fn ask_typed(
 
 /// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can
 /// contain keys.
-struct Incoming {
+struct RequestReader {
     parser: Parser,
     buffer: Zeroizing<Vec<u8>>,
     /// The number of received bytes in the buffer.
@@ -125,7 +125,7 @@ struct Incoming {
     ended: bool,
 }
 
-impl Incoming {
+impl RequestReader {
     fn new() -> Self {
         Self {
             parser: Parser::new(zone_index),

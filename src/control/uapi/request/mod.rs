@@ -220,7 +220,7 @@ fn device_change(key: &str, value: &str) -> Result<Change, Errno> {
         "listen_port" => Change::ListenPort(number(value)?),
         "fwmark" => Change::Fwmark(number(value)?),
         "replace_peers" => {
-            only_true(value)?;
+            require_true(value)?;
             Change::RemoveAllPeers
         }
         _ => return Err(Errno::Invalid),
@@ -232,24 +232,24 @@ impl PeerSection {
         let change = &mut self.change;
         match key {
             "remove" => {
-                only_true(value)?;
+                require_true(value)?;
                 self.remove = true;
             }
             "update_only" => {
-                only_true(value)?;
+                require_true(value)?;
                 change.update_only = true;
             }
             "preshared_key" => {
                 let key = PresharedKey::from_hex(value).map_err(|_| Errno::Invalid)?;
-                let none = key == PresharedKey::from_bytes([0; KEY_LEN]);
-                change.preshared_key = Some((!none).then_some(key));
+                let is_zero = key == PresharedKey::from_bytes([0; KEY_LEN]);
+                change.preshared_key = Some((!is_zero).then_some(key));
             }
             "endpoint" => change.endpoint = Some(endpoint(value, zone_index)?),
             "persistent_keepalive_interval" => {
                 change.persistent_keepalive = Some(number(value)?);
             }
             "replace_allowed_ips" => {
-                only_true(value)?;
+                require_true(value)?;
                 change.replace_allowed_ips = true;
                 change.allowed_ips.clear();
             }
@@ -261,7 +261,7 @@ impl PeerSection {
     }
 }
 
-fn only_true(value: &str) -> Result<(), Errno> {
+fn require_true(value: &str) -> Result<(), Errno> {
     if value == "true" { Ok(()) } else { Err(Errno::Invalid) }
 }
 
