@@ -84,12 +84,13 @@ impl OverlayNetns {
     }
 }
 
-/// Returns the namespace of the Docker container in which `holds` returns true. This needs root.
-fn find_sandbox(holds: impl Fn() -> bool + Sync) -> Option<Namespace> {
+/// Returns the namespace of the Docker container in which `has_interface` returns true. This needs
+/// root.
+fn find_sandbox(has_interface: impl Fn() -> bool + Sync) -> Option<Namespace> {
     for file in fs::read_dir(SANDBOXES).ok()?.flatten() {
         // Skip a namespace that cannot be entered: its container may have just exited.
         if let Ok(sandbox) = Namespace::open(&file.path())
-            && sandbox.inside(&holds).unwrap_or(false)
+            && sandbox.inside(&has_interface).unwrap_or(false)
         {
             return Some(sandbox);
         }

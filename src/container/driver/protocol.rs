@@ -140,11 +140,11 @@ impl Request {
             | "IpamDriver.ReleaseAddress" => Self::Notification,
             _ => return Ok(None),
         };
-        let has_no_body = matches!(
+        let needs_no_body = matches!(
             request,
             Self::Activate | Self::Capabilities | Self::AddressSpaces | Self::Notification
         );
-        Ok(Some(if is_empty && !has_no_body { Self::Lost } else { request }))
+        Ok(Some(if is_empty && !needs_no_body { Self::Lost } else { request }))
     }
 }
 

@@ -10,14 +10,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::handler::answer_for_all;
+use super::handler::static_response;
 use super::protocol::Request;
 use super::server::{Call, Server};
 
 /// How long requests are refused. Then the service manager restarts hushwire.
-const TIME: Duration = Duration::from_secs(2);
-/// Extra time after [`TIME`] for finishing the requests that were already accepted.
-const LAST: Duration = Duration::from_secs(1);
+const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
+/// Extra time after [`REFUSAL_PERIOD`] for finishing the requests that were already accepted.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Refuses all requests that need a configuration, with the reason, for two seconds.
 pub async fn refuse(socket: UnixListener, why: &str) {
@@ -26,8 +26,8 @@ pub async fn refuse(socket: UnixListener, why: &str) {
         Err(error) => return warn!(%error, "cannot answer Docker"),
     };
     let (call, mut calls) = mpsc::channel::<Call>(16);
-    let (accepting, is_ending) = oneshot::channel();
-    let answer = async {
+    let (accepting, shutdown) = oneshot::channel();
+    let respond = async {
         while let Some(Call { request, reply }) = calls.recv().await {
             let _ = reply.send(match request {
                 Request::Pool { .. }
@@ -35,14 +35,14 @@ pub async fn refuse(socket: UnixListener, why: &str) {
                 | Request::CreateEndpoint(_)
                 | Request::Join { .. }
                 | Request::Lost => Err(format!("it cannot start: {why}")),
-                request => Ok(answer_for_all(&request)),
+                request => Ok(static_response(&request)),
             });
         }
     };
-    let end = async {
-        sleep(TIME).await;
+    let stop_accepting = async {
+        sleep(REFUSAL_PERIOD).await;
         drop(accepting);
     };
-    let served = async { tokio::join!(server.serve(call, is_ending), answer, end) };
-    let _ = timeout(TIME + LAST, served).await;
+    let served = async { tokio::join!(server.serve(call, shutdown), respond, stop_accepting) };
+    let _ = timeout(REFUSAL_PERIOD + DRAIN_TIMEOUT, served).await;
 }

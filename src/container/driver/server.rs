@@ -69,14 +69,14 @@ impl Server {
         UnixListener::from_std(socket).map(Self)
     }
 
-    /// Serves Docker until the sender of `is_ending` is dropped, then finishes the pending
+    /// Serves Docker until the sender of `shutdown` is dropped, then finishes the pending
     /// requests.
-    pub async fn serve(self, calls: mpsc::Sender<Call>, is_ending: oneshot::Receiver<()>) {
-        let is_ending = async { drop(is_ending.await) };
+    pub async fn serve(self, calls: mpsc::Sender<Call>, shutdown: oneshot::Receiver<()>) {
+        let shutdown = async { drop(shutdown.await) };
         let serve_client = |stream| serve_connection(stream, calls.clone());
         listener::serve(
             |context| self.0.poll_accept(context).map_ok(|(stream, _)| stream),
-            is_ending,
+            shutdown,
             serve_client,
         )
         .await;
@@ -86,7 +86,7 @@ impl Server {
 async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>) {
     let service = service_fn(|request| {
         let calls = calls.clone();
-        async move { Ok::<_, Infallible>(response(answer(request, &calls).await)) }
+        async move { Ok::<_, Infallible>(response(handle_request(request, &calls).await)) }
     });
     // Disable keep-alive, so that Docker never sends a request on an idle connection that an
     // exiting worker is about to close.
@@ -97,7 +97,7 @@ async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>) {
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: hyper::Request<Incoming>,
     calls: &mpsc::Sender<Call>,
 ) -> Result<Value, (StatusCode, String)> {
@@ -105,18 +105,18 @@ async fn answer(
         return Err((StatusCode::METHOD_NOT_ALLOWED, "only POST is allowed".into()));
     }
     let name = request.uri().path().trim_start_matches('/').to_owned();
-    let bad = |error: String| (StatusCode::BAD_REQUEST, format!("{name}: {error}"));
+    let bad_request = |error: String| (StatusCode::BAD_REQUEST, format!("{name}: {error}"));
     let body = Limited::new(request.into_body(), BODY_LIMIT).collect().await;
-    let body = body.map_err(|error| bad(error.to_string()))?;
-    let request = Request::read(&name, &body.to_bytes()).map_err(bad)?;
+    let body = body.map_err(|error| bad_request(error.to_string()))?;
+    let request = Request::read(&name, &body.to_bytes()).map_err(bad_request)?;
     // This status tells Docker that the request is not supported (`IsNotFound` in pkg/plugins).
     let request =
         request.ok_or((StatusCode::NOT_FOUND, "hushwire does not support this".into()))?;
     tracing::debug!(name, "request from Docker");
     let (reply, answer) = oneshot::channel();
-    let ended = || (StatusCode::SERVICE_UNAVAILABLE, format!("hushwire: {LOST}"));
-    calls.send(Call { request, reply }).await.map_err(|_| ended())?;
-    answer.await.map_err(|_| ended())?.map_err(|why| {
+    let unavailable = || (StatusCode::SERVICE_UNAVAILABLE, format!("hushwire: {LOST}"));
+    calls.send(Call { request, reply }).await.map_err(|_| unavailable())?;
+    answer.await.map_err(|_| unavailable())?.map_err(|why| {
         tracing::warn!(name, why, "Docker request refused");
         (StatusCode::INTERNAL_SERVER_ERROR, format!("hushwire: {why}"))
     })

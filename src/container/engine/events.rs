@@ -23,23 +23,24 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const MAX_SUBSCRIBED_PAUSE: Duration = Duration::from_secs(10);
 
 /// The schedule for polling Docker while a container is not running.
-pub(super) struct Pauses {
-    next: Duration,
+pub(super) struct Backoff {
+    next_pause: Duration,
     events: Option<UnixStream>,
-    subscribed: Option<Instant>,
+    last_subscribe_attempt: Option<Instant>,
 }
 
-impl Pauses {
+impl Backoff {
     pub(super) fn new() -> Self {
-        Self { next: MIN_PAUSE, events: None, subscribed: None }
+        Self { next_pause: MIN_PAUSE, events: None, last_subscribe_attempt: None }
     }
 
     /// Subscribes to the events of a container. Call this only while Docker responds, because
     /// connecting would start a stopped Docker by socket activation.
     pub(super) fn subscribe(&mut self, container: &Container) {
-        let is_due = self.subscribed.is_none_or(|last| last.elapsed() >= MAX_SUBSCRIBED_PAUSE);
+        let is_due =
+            self.last_subscribe_attempt.is_none_or(|last| last.elapsed() >= MAX_SUBSCRIBED_PAUSE);
         if self.events.is_none() && is_due {
-            self.subscribed = Some(Instant::now());
+            self.last_subscribe_attempt = Some(Instant::now());
             self.events = request_events(container).ok();
         }
     }
@@ -47,8 +48,8 @@ impl Pauses {
     /// Sleeps until the next pause is over or an event arrives.
     pub(super) fn wait(&mut self) {
         let longest = if self.events.is_some() { MAX_SUBSCRIBED_PAUSE } else { MAX_PAUSE };
-        let pause = self.next.min(longest);
-        self.next = pause * 2;
+        let pause = self.next_pause.min(longest);
+        self.next_pause = pause * 2;
         let Some(events) = &mut self.events else { return sleep(pause) };
         let read = events.set_read_timeout(Some(pause)).and_then(|()| events.read(&mut [0; 8192]));
         match read {
@@ -56,7 +57,7 @@ impl Pauses {
             Ok(0) | Err(_) => self.events = None,
             Ok(_) => {}
         }
-        self.next = MIN_PAUSE;
+        self.next_pause = MIN_PAUSE;
         sleep(MIN_PAUSE);
     }
 }

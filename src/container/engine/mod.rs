@@ -40,7 +40,7 @@ use crate::sys::timed_stream::TimedStream;
 use crate::sys::{fd_passing, http};
 pub(crate) use details::{Details, Mount};
 use details::{State, or_default};
-use events::Pauses;
+use events::Backoff;
 
 /// How long a command waits for Docker.
 pub const LIMIT: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub const LIMIT: Duration = Duration::from_secs(2);
 /// readiness to systemd only after the first result.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of characters shown of an error from Docker.
-const MESSAGE: usize = 200;
+const MAX_ERROR_CHARS: usize = 200;
 /// The label that is `True` for a one-off container of `compose run`. Such a container also has all
 /// the labels of its service.
 const ONE_OFF: &str = "com.docker.compose.oneoff";
@@ -68,21 +68,21 @@ pub enum Absent {
 
 impl Absent {
     /// Returns true if this reason for a missing container should be reported to the parent. `last`
-    /// is the reason from the previous poll, and `told` is the reason that was last reported.
+    /// is the reason from the previous poll, and `reported` is the reason that was last reported.
     ///
     /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
     /// a number that changes each time, so errors that differ only in numbers count as one reason.
-    fn is_news(&self, last: Option<&Self>, told: Option<&Self>) -> bool {
+    fn should_report(&self, last: Option<&Self>, reported: Option<&Self>) -> bool {
         let words = |reason: &Self| {
             let text = reason.to_string();
             let words =
                 text.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()));
             words.map(str::to_owned).collect::<Vec<_>>()
         };
-        let is_alike =
+        let is_similar =
             |reason: Option<&Self>| reason.is_some_and(|reason| words(reason) == words(self));
-        let is_stable = last == Some(self) && told != Some(self);
-        is_stable || is_alike(last) && !is_alike(told)
+        let is_stable = last == Some(self) && reported != Some(self);
+        is_stable || is_similar(last) && !is_similar(reported)
     }
 }
 
@@ -133,11 +133,11 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
 /// The container is not running, or Docker does not respond.
 pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
     let docker = Docker::new(&container.socket, limit)?;
-    let number = docker.first_process(&container.which)?;
-    let process = PidFd::find(number);
+    let pid = docker.init_pid(&container.which)?;
+    let process = PidFd::find(pid);
     // Ask again after opening the process: the container may have exited meanwhile, and its PID may
     // have been reused.
-    if docker.first_process(&container.which)? != number {
+    if docker.init_pid(&container.which)? != pid {
         return Err(Absent::Unknown("the container is being restarted".to_owned()));
     }
     match process {
@@ -149,7 +149,7 @@ pub fn find(container: &Container, limit: Duration) -> Result<PidFd, Absent> {
             "this kernel is too old to follow a container: install Linux 5.3 or later".to_owned(),
         )),
         Err(error) => Err(Absent::Unknown(format!(
-            "the container runs as process {number}, which hushwire cannot see: {error}; in a container of its own, \
+            "the container runs as process {pid}, which hushwire cannot see: {error}; in a container of its own, \
              hushwire needs `--pid host`"
         ))),
     }
@@ -178,40 +178,40 @@ fn is_stopped_docker(socket: &Path) -> bool {
 /// # Errors
 /// The parent has exited.
 pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
-    let tell = |news: &Result<i32, &Absent>, process: Option<&PidFd>| {
+    let report = |state: &Result<i32, &Absent>, process: Option<&PidFd>| {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
-        fd_passing::send(&parent, &serde_json::to_vec(news)?, &fds)
+        fd_passing::send(&parent, &serde_json::to_vec(state)?, &fds)
     };
     let mut last = None;
-    let mut told = None;
-    let mut pauses = Pauses::new();
+    let mut reported = None;
+    let mut backoff = Backoff::new();
     let mut is_first = true;
     loop {
         match find(container, FOLLOW_TIMEOUT) {
             Ok(process) => {
-                tell(&Ok(process.number()), Some(&process))?;
+                report(&Ok(process.number()), Some(&process))?;
                 last = None;
-                told = None;
-                pauses = Pauses::new();
+                reported = None;
+                backoff = Backoff::new();
                 process.wait_for_end()?;
             }
             Err(absent) => {
                 // After the first poll, report a reason only if it repeats. That keeps the
                 // transient reasons during a restart out of the log.
-                if is_first || absent.is_news(last.as_ref(), told.as_ref()) {
-                    tell(&Err(&absent), None)?;
-                    told = Some(absent.clone());
+                if is_first || absent.should_report(last.as_ref(), reported.as_ref()) {
+                    report(&Err(&absent), None)?;
+                    reported = Some(absent.clone());
                 }
                 // Subscribe to Docker's events only if the container stays down for two polls. A
                 // mere restart is over by then.
                 if matches!(absent, Absent::NotRunning(_)) && last.as_ref() == Some(&absent) {
-                    pauses.subscribe(container);
+                    backoff.subscribe(container);
                 }
                 last = Some(absent);
             }
         }
         is_first = false;
-        pauses.wait();
+        backoff.wait();
     }
 }
 
@@ -233,7 +233,7 @@ fn labels(which: &Selector) -> Vec<String> {
 /// A client of Docker or podman, with one deadline for all its requests.
 pub(crate) struct Docker<'a> {
     socket: &'a Path,
-    end: Instant,
+    deadline: Instant,
 }
 
 /// Docker or podman, as error messages name it.
@@ -246,7 +246,7 @@ struct Program {
 /// The parts of `/containers/NAME/json` that matter here.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Inspected {
+struct InspectResponse {
     #[serde(default)]
     name: String,
     state: State,
@@ -291,10 +291,10 @@ impl<'a> Docker<'a> {
             let reason = "Docker is stopped; run `systemctl start docker`";
             return Err(Absent::Unknown(reason.to_owned()));
         }
-        Ok(Self { socket, end: Instant::now() + limit })
+        Ok(Self { socket, deadline: Instant::now() + limit })
     }
 
-    fn first_process(&self, which: &Selector) -> Result<i32, Absent> {
+    fn init_pid(&self, which: &Selector) -> Result<i32, Absent> {
         let (name, missing) = match which {
             Selector::Name(name) if which.compose_service().is_none() => {
                 let fix = "create it, or run `hushwire attach` with its name from `docker ps`";
@@ -302,8 +302,8 @@ impl<'a> Docker<'a> {
             }
             _ => (self.only_match(which)?, not_running(which)),
         };
-        let inspected = self.get::<Inspected>(&format!("/containers/{name}/json"))?;
-        let Inspected { name, state } = inspected.ok_or(Absent::NotRunning(missing))?;
+        let inspected = self.get::<InspectResponse>(&format!("/containers/{name}/json"))?;
+        let InspectResponse { name, state } = inspected.ok_or(Absent::NotRunning(missing))?;
 
         match state {
             State { running: true, pid: pid @ 1.., .. } => Ok(pid),
@@ -354,12 +354,12 @@ impl<'a> Docker<'a> {
             let filters = serde_json::json!({ "label": labels }).to_string();
             path += &format!("&filters={}", http::escape(&filters));
         }
-        let mut found = self.get::<Vec<Listed>>(&path)?.ok_or_else(|| self.wrong_api())?;
+        let mut found = self.get::<Vec<Listed>>(&path)?.ok_or_else(|| self.wrong_api_error())?;
         found.retain(|container| !container.is_one_off());
         Ok(found)
     }
 
-    fn wrong_api(&self) -> Absent {
+    fn wrong_api_error(&self) -> Absent {
         let socket = self.socket.display();
         let program = self.program().name;
         Absent::Unknown(format!(
@@ -372,7 +372,7 @@ impl<'a> Docker<'a> {
         let Program { name: program, unit } = self.program();
         let socket = self.socket.display();
         let stream =
-            TimedStream::unix(self.socket, self.end.saturating_duration_since(Instant::now()));
+            TimedStream::unix(self.socket, self.deadline.saturating_duration_since(Instant::now()));
         let reply = stream.and_then(|stream| http::get(stream, "localhost", path));
         let reply = reply.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => Absent::Unknown(format!(
@@ -397,11 +397,13 @@ impl<'a> Docker<'a> {
         })?;
         match reply.status {
             404 => Ok(None),
-            200 => serde_json::from_slice(&reply.body).map(Some).map_err(|_| self.wrong_api()),
+            200 => {
+                serde_json::from_slice(&reply.body).map(Some).map_err(|_| self.wrong_api_error())
+            }
             status => {
                 let text = String::from_utf8_lossy(&reply.body);
                 let text: String =
-                    text.trim().chars().filter(|c| !c.is_control()).take(MESSAGE).collect();
+                    text.trim().chars().filter(|c| !c.is_control()).take(MAX_ERROR_CHARS).collect();
                 Err(Absent::Unknown(format!(
                     "{program} returned error {status}: {text}; check `systemctl status {unit}`"
                 )))

@@ -116,6 +116,10 @@ fn reason_that_is_never_the_same_replaces_another_one_once() {
         (&other, other.clone(), &other, false),
         (&error(4), error(4), &error(2), true),
     ] {
-        assert_eq!(present.is_news(Some(last), Some(told)), is_news, "{last} {present} {told}");
+        assert_eq!(
+            present.should_report(Some(last), Some(told)),
+            is_news,
+            "{last} {present} {told}"
+        );
     }
 }

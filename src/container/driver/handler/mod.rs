@@ -19,7 +19,7 @@ use crate::config::model::Config;
 const CONNECTED: u8 = 1;
 /// Maximum length of the prefix of an interface name. A name has at most 15 bytes, and Docker
 /// appends at least one digit.
-const PREFIX_BYTES: usize = 14;
+const MAX_PREFIX_LEN: usize = 14;
 
 /// The error for a request that Docker sent while hushwire was exiting.
 pub const LOST: &str =
@@ -66,7 +66,7 @@ impl Driver {
                 ));
             }
             Request::CreateEndpoint(new) => {
-                check(&new, config)?;
+                check_endpoint(&new, config)?;
                 refuse_second_container(&new.endpoint, config, present)?;
                 if new.addresses.iter().any(|address| address.addr().is_ipv6()) {
                     self.with_ipv6.insert(new.endpoint);
@@ -91,7 +91,7 @@ impl Driver {
                 return Ok(self.release(&endpoint, is_present));
             }
             Request::Lost => return Err(LOST.into()),
-            request => answer_for_all(&request),
+            request => static_response(&request),
         };
         Ok(Step::Answer(answer))
     }
@@ -140,7 +140,7 @@ impl Driver {
 }
 
 /// Returns the response to a request that does not depend on the configuration.
-pub(super) fn answer_for_all(request: &Request) -> Value {
+pub(super) fn static_response(request: &Request) -> Value {
     match request {
         Request::Activate => json!({ "Implements": ["NetworkDriver", "IpamDriver"] }),
         Request::Capabilities => json!({ "Scope": "local", "ConnectivityScope": "global" }),
@@ -152,17 +152,19 @@ pub(super) fn answer_for_all(request: &Request) -> Value {
     }
 }
 
-fn check(new: &NewEndpoint, config: &Config) -> Result<(), String> {
+fn check_endpoint(new: &NewEndpoint, config: &Config) -> Result<(), String> {
     if new.has_mac_address {
         return Err("an overlay interface has no MAC address: omit --mac-address".into());
     }
     if new.addresses.is_empty() {
-        return Err(format!("no address was chosen: {ANOTHER_MANAGER}"));
+        return Err(format!("no address was chosen: {IPAM_DRIVER_HINT}"));
     }
     let ours = &config.interface.address;
     let is_ours = |address: &&IpNet| ours.iter().any(|own| own.addr() == address.addr());
     match new.addresses.iter().find(|address| !is_ours(address)) {
-        Some(foreign) => Err(format!("{}: {ANOTHER_MANAGER}", not_ours(foreign.addr(), config))),
+        Some(foreign) => {
+            Err(format!("{}: {IPAM_DRIVER_HINT}", foreign_address_error(foreign.addr(), config)))
+        }
         None => Ok(()),
     }
 }
@@ -181,7 +183,7 @@ fn refuse_second_container(
             Err(format!(
                 "this machine's overlay address {} is {ADDRESS_IN_USE}, and only one can have it: \
                  stop that one first (docker ps{filter})",
-                list(config),
+                format_addresses(config),
             ))
         }
         _ => Ok(()),
@@ -192,7 +194,7 @@ fn refuse_second_container(
 /// recognizes it by this phrase.
 pub(super) const ADDRESS_IN_USE: &str = "in use by another container";
 
-const ANOTHER_MANAGER: &str =
+const IPAM_DRIVER_HINT: &str =
     "create the network with `docker network create -d hushwire --ipam-driver hushwire NAME`";
 
 /// Returns the address pool of a network, in response to `IpamDriver.RequestPool`.
@@ -209,7 +211,7 @@ fn pool(
     if has_range {
         return Err("only one address is available: omit --ip-range".into());
     }
-    let Some(own) = own(config, is_ipv6) else {
+    let Some(own) = own_address(config, is_ipv6) else {
         return Err(match is_ipv6 {
             true => "this machine has no IPv6 overlay address: omit --ipv6, or give it one in hushwire's \
                      configuration",
@@ -241,13 +243,14 @@ fn pool(
 fn address(wanted: Option<IpAddr>, is_ipv6: bool, config: &Config) -> Result<Value, String> {
     let own = match wanted {
         Some(wanted) => config.interface.address.iter().copied().find(|own| own.addr() == wanted),
-        None => own(config, is_ipv6),
+        None => own_address(config, is_ipv6),
     };
     match (own, wanted) {
         (Some(own), _) => Ok(json!({ "Address": own })),
-        (None, Some(wanted)) => {
-            Err(format!("{}: omit --ip, --gateway and --aux-address", not_ours(wanted, config)))
-        }
+        (None, Some(wanted)) => Err(format!(
+            "{}: omit --ip, --gateway and --aux-address",
+            foreign_address_error(wanted, config)
+        )),
         (None, None) => {
             Err("this machine has no overlay address of that family any more: recreate the network"
                 .into())
@@ -256,15 +259,18 @@ fn address(wanted: Option<IpAddr>, is_ipv6: bool, config: &Config) -> Result<Val
 }
 
 /// Returns the first address of a family, the only one that Docker uses.
-fn own(config: &Config, is_ipv6: bool) -> Option<IpNet> {
+fn own_address(config: &Config, is_ipv6: bool) -> Option<IpNet> {
     config.interface.address.iter().copied().find(|address| address.addr().is_ipv6() == is_ipv6)
 }
 
-fn not_ours(address: IpAddr, config: &Config) -> String {
-    format!("{address} is not this machine's overlay address, which is {}", list(config))
+fn foreign_address_error(address: IpAddr, config: &Config) -> String {
+    format!(
+        "{address} is not this machine's overlay address, which is {}",
+        format_addresses(config)
+    )
 }
 
-fn list(config: &Config) -> String {
+fn format_addresses(config: &Config) -> String {
     let addresses = config.interface.address.iter().map(|address| address.addr().to_string());
     addresses.collect::<Vec<_>>().join(" or ")
 }
@@ -274,7 +280,7 @@ fn list(config: &Config) -> String {
 fn prefix(interface: &str) -> String {
     let stem = interface.trim_end_matches(|c: char| c.is_ascii_digit());
     let stem = if stem.is_empty() { "hush" } else { stem };
-    stem.chars().take(PREFIX_BYTES).collect()
+    stem.chars().take(MAX_PREFIX_LEN).collect()
 }
 
 #[cfg(test)]
