@@ -1,4 +1,5 @@
-//! The results as they are printed, and the form of a check in `hushwire doctor --json`.
+//! The results of `doctor` as they are printed, and the schema of a check in
+//! `hushwire doctor --json`.
 
 use serde::Serialize;
 
@@ -32,7 +33,8 @@ pub(crate) struct Report {
     pub(crate) summary: Summary,
 }
 
-/// The answers to the three questions that `doctor` exists for.
+/// The answers to the three main questions: is gossip encrypted, are all members there, and will
+/// the local member start again?
 pub(crate) struct Summary {
     /// Begins with `yes`, `no` or `unknown`.
     pub(crate) encrypted: String,
@@ -63,7 +65,7 @@ pub struct Finding {
     pub result: Outcome,
     /// What was observed.
     pub found: String,
-    /// The fix for a failure, or advice. Lines to copy stand on lines of their own.
+    /// The fix for a failure, or advice. Each command or setting to copy is on its own line.
     pub cure: Option<String>,
     /// The paragraph of hushwire(8) that explains a failure or a warning.
     pub manual: Option<&'static str>,

@@ -5,12 +5,12 @@
 //!   machine ──> observe ──> facts ──> judge ──> findings, summary
 //! ```
 //!
-//! [`observe`] reads the machine, [`facts`] holds what it has seen as plain data, and [`judge`]
-//! turns that into checks. The last two do no I/O, which tests/structure/architecture.rs checks. To
+//! [`observe`] reads the machine, [`facts`] holds the observations as plain data, and [`judge`]
+//! turns them into checks. The last two do no I/O, which tests/structure/architecture.rs checks. To
 //! add a check, add a field to the facts, a probe that sets it, and a rule with its test.
 //!
-//! The running hushwire knows most causes, see [`crate::health`]. This module adds those that need
-//! active probes or another process.
+//! The running hushwire diagnoses most failures itself, see [`crate::health`]. This module adds the
+//! checks that need active probes or another process.
 
 pub(crate) mod facts;
 mod finding;
@@ -48,10 +48,10 @@ use crate::health::correlate::Diagnosis;
 use crate::health::status::Status;
 use crate::sys::command::TimeLimit;
 
-/// The wait for an Alertmanager to open its gossip port and join. systemd and Docker report its
-/// start before that.
+/// How long to wait for Alertmanager to open its gossip port and join the cluster. systemd and
+/// Docker report it as started before it has done so.
 const JOIN_TIME: Duration = Duration::from_secs(2);
-/// The time for each program that a probe runs. It is long enough for a busy machine.
+/// The timeout for each program that a probe runs. It is long enough for a busy machine.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[doc(hidden)]
@@ -59,11 +59,10 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
     diagnosis.message(cluster)
 }
 
-/// Runs all checks, and once more after a wait if a starting Alertmanager would explain all
-/// failures.
+/// Runs all checks. Retries once after a delay if an Alertmanager that is still starting would
+/// explain all failures.
 ///
-/// # Errors
-/// This user may not query the running hushwire.
+/// # Errors Fails if this user may not query the running hushwire.
 pub(crate) fn run(sources: &Sources<'_>) -> Result<Report, ClientError> {
     let _limit = TimeLimit::start(PROGRAM_TIMEOUT);
     let pass = || sources.gather().map(|(facts, keys)| check(&facts, keys.as_ref()));
@@ -79,13 +78,13 @@ pub(crate) fn run(sources: &Sources<'_>) -> Result<Report, ClientError> {
     Ok(if failures(&second).len() < failures(&first).len() { second } else { first })
 }
 
-/// Observes and judges once. `keys` are those in the files of `facts.config`.
+/// Observes and judges once. `keys` come from the key files that `facts.config` names.
 pub(crate) fn check(facts: &facts::Facts, keys: Option<&Keys>) -> Report {
     judge::judge(facts, &observe::observe(facts, keys))
 }
 
-/// Returns how this machine's Alertmanager gets the launcher; `None` if nothing is known beyond
-/// [`GENERAL_LAUNCHER_FIX`].
+/// Returns advice on adding the launcher to this machine's Alertmanager; `None` if only
+/// [`GENERAL_LAUNCHER_FIX`] applies.
 pub(crate) fn launcher_fix(
     deployment: &Deployment,
     status: &Status,

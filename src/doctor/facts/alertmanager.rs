@@ -13,7 +13,7 @@ use crate::alertmanager::observe::api::Labels;
 use crate::config::model::Config;
 use crate::overlay::Users;
 
-/// Alertmanager's defaults. A probe ends after the interval, whatever its timeout is.
+/// Alertmanager's defaults. The probe interval also caps the probe timeout.
 pub(crate) const DEFAULT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const DEFAULT_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -28,15 +28,17 @@ pub(crate) struct Alertmanager {
     pub(crate) launch: Option<Launch>,
     pub(crate) strays: Vec<Stray>,
     pub(crate) strict: Strict,
-    /// The IDs of the containers that gossip without the launcher, while none has the interface.
+    /// The IDs of the containers that gossip without the launcher. Set only while no container has
+    /// the interface.
     pub(crate) other_containers: Vec<String>,
     /// This machine's Alertmanager, if `member` has no member list.
     pub(crate) elsewhere: Option<Elsewhere>,
 }
 
-/// An Alertmanager that only the summary covers: it is not on the overlay, or hushwire is stopped.
+/// The local Alertmanager while it is not on the overlay, or while hushwire is stopped. Only the
+/// summary uses this.
 pub(crate) struct Elsewhere {
-    /// The address of its gossip port; `None` if that is closed.
+    /// The address of its gossip port; `None` if the port is closed.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) has_tls: bool,
     pub(crate) listed: Option<Alive>,
@@ -44,13 +46,14 @@ pub(crate) struct Elsewhere {
 
 /// The outcome of a launch that did not put Alertmanager on the overlay.
 pub(crate) enum Launch {
-    /// It has refused a step of a migration, in these words.
+    /// The launcher has refused a migration step.
     Refused {
         message: String,
         fix: String,
     },
     Migrating(Migration),
-    /// It has closed the gossip port. The fix is known if no launcher will restart Alertmanager.
+    /// The launcher has disabled the gossip port. `fix` is set only if no launcher will restart
+    /// Alertmanager.
     Alone {
         fix: Option<String>,
     },
@@ -61,12 +64,12 @@ pub(crate) struct Member {
     /// The address on which it must listen.
     pub(crate) own: SocketAddr,
     pub(crate) state: State,
-    /// The address of its gossip socket, if that accepts connections to `own`.
+    /// The address of its gossip socket, if the socket accepts connections to `own`.
     pub(crate) bound: Option<SocketAddr>,
     /// The sockets on a gossip port that other machines can reach outside the overlay.
     pub(crate) open_ports: Vec<OpenPort>,
     pub(crate) flags: Option<Flags>,
-    /// Its cluster label, as far as that is known.
+    /// Its cluster label; empty if it has none, or the label is unknown.
     pub(crate) label: String,
     /// The members that it lists; `None` if neither its API nor its gossip port has sent them.
     pub(crate) listed: Option<Alive>,
@@ -81,7 +84,8 @@ pub(crate) enum State {
         message: String,
         fix: String,
     },
-    /// Nothing listens on the overlay address. There is a next step if the cluster is live.
+    /// Nothing listens on the overlay address. If the cluster is live, the value is the next
+    /// migration step.
     Absent(Option<NextStep>),
     /// The kernel accepts connections, but the process responds to none.
     Hung,
@@ -90,7 +94,7 @@ pub(crate) enum State {
 
 pub(crate) struct OpenPort {
     pub(crate) address: SocketAddr,
-    /// The name of its process, if that is visible.
+    /// The name of the listening process, if visible.
     pub(crate) program: Option<String>,
     /// True if that process is a proxy, such as HAProxy.
     pub(crate) is_proxy: bool,
@@ -100,7 +104,8 @@ pub(crate) struct OpenPort {
     pub(crate) is_cut_off: bool,
 }
 
-/// The owner of Alertmanager's process. The advice for adding the launcher depends on it.
+/// The unit, wrapper or container that starts Alertmanager. The advice for adding the launcher
+/// depends on it.
 #[derive(Default)]
 pub(crate) enum Starter {
     #[default]
@@ -115,17 +120,18 @@ pub(crate) enum ContainerStart {
     /// A wrapper has dropped the launcher's flags. The text is the launcher's advice.
     Wrapped(String),
     WithoutLauncher {
-        /// The argument with which `attach` prints the lines; `None` for the network driver.
+        /// The argument for `hushwire attach`, which prints the lines to add; `None` for the
+        /// network driver.
         attach_target: Option<String>,
     },
     WithLauncher(ContainerId),
-    /// No Alertmanager runs in it.
+    /// No Alertmanager runs in the container.
     Empty,
 }
 
 /// The details of a member that listens on the overlay.
 pub(crate) struct Listening {
-    /// `None` if its flags are unknown, or it is another program than Alertmanager.
+    /// `None` if its flags are unknown, or the member is not an Alertmanager.
     pub(crate) timers: Option<Timers>,
     /// The time since it started; `None` if its process is hidden.
     pub(crate) age: Option<Duration>,
@@ -142,7 +148,7 @@ pub(crate) struct Timers {
     pub(crate) state_size: u64,
 }
 
-/// Where the timers come from that the operator has not set.
+/// The source of the timer values that the operator has not set.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimerSource {
     Launcher,
@@ -165,7 +171,7 @@ pub(crate) struct Api {
 
 #[derive(Default)]
 pub(crate) struct Metrics {
-    /// The addresses that it keeps redialling.
+    /// The number of addresses that Alertmanager keeps trying to reconnect to.
     pub(crate) failed_peers: usize,
     /// The failed notification requests, for each integration that has any.
     pub(crate) failed_requests: BTreeMap<String, f64>,
@@ -177,7 +183,7 @@ pub(crate) struct Metrics {
 pub(crate) struct Files {
     /// `None` if it does not exist yet, or the result is uncertain.
     pub(crate) storage: Option<Storage>,
-    /// The path of its configuration, if that is a mounted file which the host has replaced.
+    /// The path of its configuration, if it is a bind-mounted file that was replaced on the host.
     pub(crate) replaced_configuration: Option<PathBuf>,
     /// True if the file system of its storage has not responded.
     pub(crate) is_storage_hung: bool,
@@ -192,12 +198,12 @@ pub(crate) struct Storage {
 /// Whether Alertmanager can create files in its storage.
 pub(crate) enum Access {
     Writable,
-    /// This process may not assume Alertmanager's user.
+    /// This process lacks the privilege to switch to Alertmanager's user.
     Unknown,
     ReadOnly {
         is_in_container: bool,
     },
-    /// It runs as root, without the capability for other users' files.
+    /// Alertmanager runs as root, but lacks `CAP_DAC_OVERRIDE`.
     DeniedToRoot,
     DeniedToDynamicUser,
     /// `on_host` is the directory's path on the host, if that is known.
@@ -234,7 +240,7 @@ pub(crate) enum StrayState {
 #[derive(Default)]
 pub(crate) struct Strict {
     pub(crate) rule: StrictRule,
-    /// The owner of the gossip socket that the overlay reaches.
+    /// The owner of the gossip socket that is reachable over the overlay.
     pub(crate) owner: Option<Owner>,
 }
 
@@ -248,7 +254,7 @@ pub(crate) enum StrictRule {
 
 pub(crate) struct Owner {
     pub(crate) uid: u32,
-    /// The user's name; `None` in a container, whose names the host does not know.
+    /// The user's name; `None` in a container, whose user names the host does not know.
     pub(crate) name: Option<String>,
 }
 
@@ -321,7 +327,7 @@ impl Stray {
         self.state != StrayState::Gone
     }
 
-    /// Returns true if TLS protects its gossip, or a local proxy may.
+    /// Returns true if TLS protects its gossip, or if a local proxy may encrypt it.
     pub(crate) fn may_be_encrypted(&self) -> bool {
         self.state == StrayState::Tls || self.is_proxied()
     }

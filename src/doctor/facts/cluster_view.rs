@@ -1,5 +1,5 @@
-//! The cluster as this machine sees it: the reports of all machines, and the diagnoses that follow
-//! from those and from the probes.
+//! The cluster as this machine sees it: the reports of all machines, and the diagnoses derived from
+//! the reports and the probes.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ pub(crate) struct ClusterView {
     pub(crate) cluster: ClusterState,
     /// The index of this machine in the cluster.
     own: usize,
-    /// The indices of its peers, by their keys in the status.
+    /// The index of each peer in the cluster, by its public key in the status.
     peers: BTreeMap<String, usize>,
     pub(crate) diagnoses: Vec<Diagnosis>,
 }
 
 impl ClusterView {
-    /// Correlates the reports, and then corrects the diagnoses with what the `probes` have found.
+    /// Correlates the reports, and then corrects the diagnoses with the results of the `probes`.
     pub(crate) fn new(facts: &Facts, daemon: &Daemon, probes: &[PeerProbe]) -> Self {
         let status = &daemon.state;
         // An older daemon provides no reports from the other machines.
@@ -47,7 +47,7 @@ impl ClusterView {
         self.index(peer).is_some_and(|index| witness(&self.cluster, &[index], self.own).is_some())
     }
 
-    /// Returns the report of a peer, if it was not relayed.
+    /// Returns the report of a peer, unless another machine relayed it.
     pub(crate) fn direct_report(&self, peer: &PeerStatus) -> Option<&Report> {
         self.machine(peer).filter(|machine| machine.through.is_none())?.report.as_ref()
     }
@@ -63,7 +63,7 @@ impl ClusterView {
     }
 
     /// Returns true if gossip is being lost between this machine and a peer. A faulty spare
-    /// endpoint loses none yet.
+    /// endpoint does not count, because it carries no gossip yet.
     pub(crate) fn is_gossip_failing(&self, probe: &PeerProbe) -> bool {
         let is_lost = match &probe.tunnel {
             Tunnel::Up { traffic, .. } => {
@@ -75,7 +75,7 @@ impl ClusterView {
     }
 
     /// Returns true if a peer is silent for no known reason, and no third machine reports that it
-    /// cannot hear the peer either.
+    /// cannot reach the peer either.
     pub(crate) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
         let Some(silent) = self.machine(peer) else { return false };
         let cannot_reach_peer = |(index, machine): (usize, &Machine)| {
@@ -95,7 +95,7 @@ impl ClusterView {
         others.map(|(_, machine)| machine.label()).collect()
     }
 
-    /// Returns true if this machine alone needs the fix for a diagnosis with this cause.
+    /// Returns true if a diagnosis with this cause needs a fix on this machine only.
     pub(crate) fn has_own(&self, cause: Cause) -> bool {
         self.diagnoses.iter().any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own])
     }
@@ -151,7 +151,8 @@ impl ClusterView {
         });
     }
 
-    /// Removes the report that no Alertmanager listens at a peer, because one has started since.
+    /// Removes the report that no Alertmanager listens at a peer, after a probe has found its
+    /// gossip port open.
     fn remove_no_alertmanager(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses
@@ -202,7 +203,7 @@ fn machine_without_report(name: &Option<String>, public_key: &str) -> Machine {
 }
 
 /// Returns the index of this machine. If it is missing, it is inserted at the position of its
-/// block.
+/// `[[peer]]` block.
 fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
     let configured = facts.config.as_ref().map(|config| &config.interface);
 

@@ -1,4 +1,5 @@
-//! The observations of a host's containers, and of the service that must enter one.
+//! The observations of a host's containers, and of hushwire's service, which must enter a
+//! container's network namespace.
 
 use std::path::PathBuf;
 
@@ -8,7 +9,8 @@ use crate::container::engine::volumes_from::BadReference;
 /// The default value stands for a machine without containers.
 #[derive(Default)]
 pub(crate) struct Containers {
-    /// Set if the files name a container, and the service may not enter one.
+    /// Set if the configuration names a container, but hushwire's service lacks the capabilities to
+    /// enter it.
     pub(crate) missing_drop_in: Option<MissingDropIn>,
     /// Set if the service cannot use the configured Docker socket, even with the drop-in.
     pub(crate) unusable_socket: Option<UnusableSocket>,
@@ -17,7 +19,8 @@ pub(crate) struct Containers {
     /// `None` if this machine does not follow the Docker guide, or Docker's answer is ambiguous.
     pub(crate) setup: Option<Setup>,
     pub(crate) bad_references: Vec<VolumesFrom>,
-    /// The containers that refer to themselves in Docker's files, read if Docker does not answer.
+    /// The containers whose `--volumes-from` refers to themselves. Read from Docker's state files
+    /// if Docker does not answer.
     pub(crate) stored_self_references: Vec<String>,
 }
 
@@ -35,23 +38,23 @@ pub(crate) struct UnusableSocket {
     pub(crate) reason: String,
 }
 
-/// The containers of Alertmanager, and the one that hushwire follows.
+/// The Alertmanager containers, and the container that hushwire is configured to follow.
 #[derive(Default)]
 pub(crate) struct Setup {
     pub(crate) all: Vec<Container>,
     /// True if the interface or the member's gossip port is missing.
     pub(crate) is_member_missing: bool,
-    /// The configured container, which need not be an Alertmanager's.
+    /// The configured container, which need not run Alertmanager.
     pub(crate) selected: Option<Details>,
     /// A sentence that names the running containers.
     pub(crate) running: Option<String>,
     /// True if the host's copy of the launcher is missing.
     pub(crate) lacks_launcher: bool,
-    /// The member's configuration file, if that is the example of the stock image.
+    /// The member's configuration file, if it is the stock image's example file.
     pub(crate) example_configuration: Option<PathBuf>,
 }
 
-/// A container of Alertmanager.
+/// An Alertmanager container.
 #[derive(Default)]
 pub(crate) struct Container {
     pub(crate) details: Details,
@@ -63,15 +66,16 @@ pub(crate) struct Container {
     /// True if that launcher has `--wait`.
     pub(crate) waits: bool,
     pub(crate) mounts_launcher: bool,
-    /// True if it has the state directory or the configuration, either of which has its addresses.
+    /// True if the launcher can read the overlay addresses there, from the state directory or the
+    /// configuration file.
     pub(crate) finds_addresses: bool,
     /// True if the launcher has started its Alertmanager on the overlay.
     pub(crate) is_on_overlay: bool,
-    /// Its storage directory, if that is lost when the container is removed.
+    /// Its storage directory, if the directory is lost when the container is removed.
     pub(crate) ephemeral_storage: Option<PathBuf>,
     /// The name of the anonymous volume that holds its storage.
     pub(crate) anonymous_volume: Option<String>,
-    /// True if a stop may kill it before it has saved its state.
+    /// True if its stop timeout may expire before Alertmanager has saved its state.
     pub(crate) stops_too_fast: bool,
 }
 

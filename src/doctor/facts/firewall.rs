@@ -13,8 +13,9 @@ pub(crate) struct Firewalls {
     pub(crate) rules: Ruleset,
     /// True if hushwire's own filter keeps refusing inbound packets.
     ///
-    /// That tells a redirect of the gossip port from a firewall. Both make the daemon's ingress
-    /// probes fail, but a redirect changes their port first, so the filter refuses and counts them.
+    /// This distinguishes a redirect of the gossip port from a firewall drop. Both make the
+    /// daemon's ingress probes fail, but a redirect changes their port first, so the filter refuses
+    /// and counts them.
     pub(crate) is_filter_refusing: bool,
 }
 

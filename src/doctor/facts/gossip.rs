@@ -6,10 +6,11 @@ use std::time::Duration;
 
 #[derive(Default)]
 pub(crate) struct Gossip {
-    /// The most distant member, if two measurements have exceeded Alertmanager's probe timeout.
+    /// The member with the longest round trip, if two measurements have exceeded Alertmanager's
+    /// probe timeout.
     pub(crate) slow_peer: Option<SlowPeer>,
-    /// `None` without a member list, or while a member is outside the overlay, which would show up
-    /// again as missing.
+    /// `None` without a member list, or while a member is outside the overlay, because that member
+    /// would be reported a second time, as missing.
     pub(crate) roll_call: Option<RollCall>,
     /// The clusters on the gossip ports after the first, such as Grafana's.
     pub(crate) other_ports: Vec<OtherPort>,
@@ -20,7 +21,7 @@ pub(crate) struct SlowPeer {
     pub(crate) round_trip: Duration,
 }
 
-/// The members of the healthy peers, compared with Alertmanager's list.
+/// The result of comparing the healthy peers with Alertmanager's member list.
 #[derive(Default)]
 pub(crate) struct RollCall {
     /// True if every peer with a member is healthy.
@@ -35,7 +36,8 @@ pub(crate) struct RollCall {
     pub(crate) udp_blocked: Vec<String>,
 }
 
-/// A member that Alertmanager does not list, and how both gossip ports respond.
+/// A member that Alertmanager does not list, and how the local (`here`) and the remote (`there`)
+/// gossip port respond.
 pub(crate) struct Missing {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
@@ -57,21 +59,22 @@ pub(crate) enum Response {
     Nothing,
 }
 
-/// A further gossip port that has a member on this machine.
+/// An additional gossip port that has a member on this machine.
 pub(crate) struct OtherPort {
     pub(crate) own: SocketAddr,
     pub(crate) cluster: OtherCluster,
 }
 
 pub(crate) enum OtherCluster {
-    /// The member closes a connection without its cluster label.
+    /// The member closes the connection, because the request lacks its cluster label.
     Labelled,
+    /// The member has not sent its member list.
     Unlisted,
     Listed {
         joined: Vec<String>,
         /// The other healthy peers whose port accepts a connection.
         apart: Vec<String>,
-        /// The other healthy peers whose port neither accepts nor refuses one.
+        /// The other healthy peers whose port neither accepts nor refuses a connection.
         silent: Vec<String>,
     },
 }

@@ -20,13 +20,15 @@ pub(crate) struct Host {
     pub(crate) run_container: Option<ContainerId>,
     /// Why `/dev/net/tun` cannot be opened.
     pub(crate) tun_error: Option<String>,
-    /// The sentence to add to the start command if that needs systemd, and systemd is not running.
+    /// The hint that follows the start command if the command needs systemd, and systemd is not
+    /// running.
     pub(crate) systemd_hint: &'static str,
 
     // Observed while hushwire runs.
     /// hushwire's unit, if it would not start at the next boot.
     pub(crate) disabled_unit: Option<String>,
-    /// Set if the file has changed since it was loaded. The text names the peers that it has lost.
+    /// Set if the file has changed since it was loaded. The text names the peers that were removed
+    /// from it.
     pub(crate) drift: Option<String>,
     pub(crate) preshared_keys: PresharedKeys,
     /// The disabled sysctls that forwarding to the networks behind this machine needs.
@@ -39,7 +41,7 @@ pub(crate) struct Host {
     pub(crate) idle_driver: Option<IdleDriver>,
 }
 
-/// A container, as its engine's command line names it.
+/// A container, as the `docker` or `podman` command identifies it.
 #[derive(Clone)]
 pub(crate) struct ContainerId {
     /// `docker` or `podman`.
@@ -80,12 +82,12 @@ pub(crate) enum IdleDriver {
         state: String,
     },
     EmptyNetwork(String),
-    /// The guide's network exists with this other driver.
+    /// The network [`DRIVER_NETWORK`] exists, but uses this other driver.
     OtherDriver(String),
     NoNetwork,
     /// Docker has not answered, with this error.
     Unknown(String),
 }
 
-/// The name that the guide gives to the driver's network.
+/// The name that the Docker guide gives to the driver's network.
 pub(crate) const DRIVER_NETWORK: &str = "gossip";

@@ -34,8 +34,8 @@ pub(crate) struct Facts {
     pub(crate) daemon: Result<Daemon, ClientError>,
     /// The errors of the configuration file.
     pub(crate) errors: Option<Errors>,
-    /// The configuration in use if it is known, and otherwise the one that the next start would
-    /// load.
+    /// The configuration in use if it is known, and otherwise the configuration that the next start
+    /// would load.
     pub(crate) config: Option<Config>,
     /// The public key that belongs to the private key file, if that can be read.
     pub(crate) public_key: Option<String>,
@@ -51,8 +51,8 @@ pub(crate) struct Daemon {
     pub(crate) state: DaemonState,
     /// The reports of all machines; `None` if the daemon cannot provide them.
     pub(crate) cluster: Option<ClusterState>,
-    /// Why the request for the reports has failed. An older daemon that lacks the request causes no
-    /// error.
+    /// Why the request for the reports has failed. `None` for an older daemon that does not support
+    /// the request.
     pub(crate) cluster_error: Option<ClientError>,
 }
 
@@ -83,8 +83,8 @@ impl Facts {
         self.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port)
     }
 
-    /// Returns true if the member belongs in a container, and none has the interface. `is_driver`
-    /// says that hushwire serves as Docker's network driver.
+    /// Returns true if the member belongs in a container, and no container has the interface.
+    /// `is_driver` is true if hushwire serves as Docker's network driver.
     pub(crate) fn awaits_container(&self, is_driver: bool) -> bool {
         let (Some(config), Some(status)) = (&self.config, self.status()) else { return false };
         config.interface.has_alertmanager
@@ -110,8 +110,8 @@ impl Facts {
         Some((config, config.peers.iter().find(|block| block.has_key(&key))?))
     }
 
-    /// Returns the overlay address of a peer, if the interface is up and has an address of that
-    /// family.
+    /// Returns the overlay address of a peer, if the interface is up and has an address of the same
+    /// IP version.
     pub(crate) fn overlay_address(&self, peer: &PeerStatus) -> Option<IpAddr> {
         let interface = &self.status().filter(|status| status.interface.attached)?.interface;
         let (config, block) = self.configured(peer)?;

@@ -1,7 +1,7 @@
 //! The rules of the host's firewalls, parsed from the listings of nft and of legacy iptables.
 //!
-//! A rule that is not understood counts as no match. So it is never blamed itself, but if it
-//! accepts a packet, a later rule can be.
+//! A rule that the parser does not understand never matches, so it is never blamed. If such a rule
+//! accepts a packet, a later drop rule can be blamed wrongly.
 
 use std::net::IpAddr;
 
@@ -39,7 +39,7 @@ struct Table {
 #[derive(Default)]
 struct Chain {
     name: String,
-    /// The hook by which packets enter it; `None` if only a jump leads there.
+    /// The netfilter hook of a base chain; `None` for a chain that is only a jump target.
     hook: Option<String>,
     has_drop_policy: bool,
     rules: Vec<Rule>,
@@ -63,7 +63,7 @@ struct CountedDrop {
 /// The verdict of a chain on a packet.
 enum ChainVerdict<'a> {
     Accepted,
-    /// A rule of this chain drops it for its address.
+    /// This rule of this chain drops the packet because of its source or destination address.
     Dropped(&'a Chain, &'a Rule),
 }
 
@@ -108,8 +108,8 @@ impl Ruleset {
         self
     }
 
-    /// Returns the chain's name and the text of a rule that drops the packet for its address, as
-    /// Tailscale's does for 100.64.0.0/10.
+    /// Returns the chain's name and the text of a rule that drops the packet by address, as
+    /// Tailscale's rule does for 100.64.0.0/10.
     pub(crate) fn find_drop(&self, packet: &Packet<'_>) -> Option<(&str, &str)> {
         let hooks = match packet.direction {
             Direction::In => ["prerouting", "input"],
@@ -154,12 +154,12 @@ impl Ruleset {
 }
 
 impl Table {
-    /// Returns true if the packets of a TUN device pass this table.
+    /// Returns true if this table's family filters the packets of a TUN device.
     fn applies_to_tun(&self) -> bool {
         ["ip", "ip6", "inet"].contains(&self.family.as_str())
     }
 
-    /// Follows a packet through a chain. Returns `None` if it leaves the chain undecided.
+    /// Evaluates a chain for a packet. Returns `None` if the chain reaches no verdict.
     fn evaluate<'a>(
         &'a self,
         chain: &'a Chain,
@@ -178,7 +178,7 @@ impl Table {
                 Some([verb @ ("jump" | "goto"), name, ..]) if depth < MAX_DEPTH => {
                     let next = self.chains.iter().find(|next| next.name == *name);
                     let verdict = next.and_then(|next| self.evaluate(next, packet, depth + 1));
-                    // A packet does not come back from a goto.
+                    // After a goto, evaluation does not return to this chain.
                     if verdict.is_some() || *verb == "goto" {
                         return verdict;
                     }
@@ -209,7 +209,7 @@ fn is_drop(word: &str) -> bool {
     matches!(word, "drop" | "reject")
 }
 
-/// Returns the words after a rule's conditions, if the packet meets all of those.
+/// Returns the words after a rule's conditions, if the packet matches all conditions.
 fn match_conditions<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option<&'a [&'a str]> {
     let interface =
         if packet.direction == Direction::In { ["iifname", "iif"] } else { ["oifname", "oif"] };
@@ -240,7 +240,8 @@ fn match_conditions<'a>(mut words: &'a [&'a str], packet: &Packet<'_>) -> Option
         let (must_match, rest) =
             rest.strip_prefix(&["!="]).map_or((true, rest), |rest| (false, rest));
         let (values, rest) = rest.split_first()?;
-        // The elements of a set are not understood if they have comments, counters or timeouts.
+        // Set elements with comments, counters or timeouts are not parsed, so a negated match on
+        // them would be unreliable.
         let is_address_condition = matches!(words, [_, "saddr" | "daddr", ..]);
         if !must_match && is_address_condition && !values.split(',').all(is_address) {
             return None;
@@ -256,12 +257,12 @@ fn is_address(value: &str) -> bool {
     value.parse::<IpNet>().is_ok() || value.split('-').all(|end| end.parse::<IpAddr>().is_ok())
 }
 
-/// Returns true if an address, a prefix or a range has this address.
+/// Returns true if `value`, which is an address, a prefix or a range, contains `address`.
 fn matches_address(value: &str, address: IpAddr) -> bool {
     value.parse().is_ok_and(|prefix: IpNet| prefix.contains(&address)) || in_range(value, address)
 }
 
-/// Returns true if a value is this item, or a range such as `1-9` around it.
+/// Returns true if `value` equals `item`, or is a range such as `1-9` that contains it.
 fn in_range<T: std::str::FromStr + PartialOrd>(value: &str, item: T) -> bool {
     let (first, last) = value.split_once('-').unwrap_or((value, value));
     first.parse().is_ok_and(|first: T| first <= item) && last.parse().is_ok_and(|last| item <= last)
@@ -273,7 +274,8 @@ fn matches_interface(pattern: &str, interface: &str) -> bool {
         .map_or(pattern == interface, |prefix| interface.starts_with(prefix))
 }
 
-/// Parses a chain, from its name on. `table` has the named sets to which its rules may refer.
+/// Parses the listing of a chain, which starts at its name. `table` has the named sets to which its
+/// rules may refer.
 fn nft_chain(listing: &str, table: &str) -> Chain {
     let mut lines = listing.lines().take_while(|line| *line != "\t}").map(str::trim);
     let name = lines.next().unwrap_or_default().trim_end_matches(" {").to_owned();
@@ -344,7 +346,7 @@ fn iptables_chains(table: &str, family: &str) -> Vec<Chain> {
     chains
 }
 
-/// Translates the options of an iptables rule into the words of nft(8). An unknown option stays.
+/// Translates the options of an iptables rule into nft(8) syntax. Unknown options are kept.
 fn iptables_to_nft(mut options: &[String], family: &str) -> Vec<String> {
     let mut words = Vec::new();
     loop {

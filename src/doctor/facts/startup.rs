@@ -1,4 +1,4 @@
-//! The observations of what starts Alertmanager again after a crash or a reboot.
+//! The observations of how Alertmanager is restarted after a crash or a reboot.
 
 use crate::container::engine::Details;
 
@@ -15,7 +15,7 @@ pub(crate) struct OwnedContainer {
     pub(crate) details: Details,
     /// The systemd unit that starts it.
     pub(crate) unit: Option<Unit>,
-    /// True for podman, which has no daemon that would start it at a boot.
+    /// True for podman, which has no daemon that would start the container at boot.
     pub(crate) is_podman: bool,
 }
 
@@ -38,12 +38,12 @@ pub(crate) enum Boot {
 }
 
 impl OwnedContainer {
-    /// Returns true if its engine starts it at a boot, even after a reload by SIGHUP.
+    /// Returns true if its restart policy starts it at boot, even after a reload by SIGHUP.
     pub(crate) fn starts_at_boot(&self) -> bool {
         self.details.restart_policy() == "always"
     }
 
-    /// Returns true if its engine restarts it after a crash, even after a reload by SIGHUP.
+    /// Returns true if Docker or podman restarts it after a crash, even after a reload by SIGHUP.
     pub(crate) fn restarts(&self) -> bool {
         self.details.has_restart_policy() && (self.is_podman || self.details.has_stop_signal())
     }

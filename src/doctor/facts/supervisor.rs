@@ -1,4 +1,4 @@
-//! The observations of a `hushwire run`. Its process shows what the sockets alone do not.
+//! The observations of a `hushwire run`. Its process reveals details that the sockets alone do not.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,15 +10,18 @@ use crate::alertmanager::flags::Flags;
 pub(crate) struct Supervisor {
     /// True if it is not root, and lacks `CAP_NET_ADMIN`.
     pub(crate) is_unprivileged: bool,
-    /// True if it lacks `CAP_KILL`, which it needs for an Alertmanager of another user.
+    /// True if it lacks `CAP_KILL`, which it needs to signal an Alertmanager that runs as another
+    /// user.
     pub(crate) cannot_signal: bool,
-    /// The flags of its Alertmanager; `None` if that does not run.
+    /// The flags of its Alertmanager; `None` if Alertmanager is not running.
     pub(crate) flags: Option<Flags>,
     /// True if the launcher has closed Alertmanager's gossip port.
     pub(crate) is_member_alone: bool,
-    /// The listener that keeps that port closed, unless it is known already.
+    /// Another program that listens on the gossip port, unless the probe of Alertmanager has
+    /// already found it.
     pub(crate) port_holder: Option<PortHolder>,
-    /// The operator's own flags, if it has `--migrate=listen`.
+    /// The Alertmanager flags that the operator has given, if `hushwire run` has
+    /// `--migrate=listen`.
     pub(crate) first_deploy: Option<Flags>,
     pub(crate) files: Files,
     /// The key files that Alertmanager's user can read.
@@ -26,7 +29,7 @@ pub(crate) struct Supervisor {
 }
 
 pub(crate) struct PortHolder {
-    /// The name of its process, if that is visible.
+    /// The name of the listening process, if visible.
     pub(crate) program: Option<String>,
     pub(crate) address: SocketAddr,
 }

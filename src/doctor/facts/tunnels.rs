@@ -1,6 +1,6 @@
 //! The observations of each peer's tunnel and endpoints, and of this kernel's packet drops.
 //!
-//! No single probe is evidence. A host may ignore or rate-limit pings, and a lossy link may drop
+//! No single probe is conclusive. A host may ignore or rate-limit pings, and a lossy link may drop
 //! any of them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::health::cluster::GossipPort;
 use crate::health::status::PeerStatus;
 
 /// The number of small pings to each address, and the maximum number of large ones. If the small
-/// pings pass, this many large ones are not all lost by chance.
+/// pings pass, it is unlikely that this many large pings are all lost by chance.
 pub(crate) const PING_COUNT: usize = 20;
 /// The minimum number of lost packets that is reported. Any link loses one occasionally.
 const LOSS_THRESHOLD: usize = 2;
@@ -45,7 +45,8 @@ pub(crate) enum Tunnel {
     Connecting,
     /// This machine routes the peer's overlay address outside the tunnel.
     Misrouted(IpAddr),
-    /// Nothing arrives. Each path has its fault, if this machine can find one.
+    /// Nothing arrives from the peer. Each entry is the fault of one path; `None` if this machine
+    /// has found no fault.
     Silent(Vec<Option<Fault>>),
     /// The running hushwire has identified the cause, so nothing was probed.
     Diagnosed,
@@ -69,7 +70,7 @@ pub(crate) enum Fault {
         endpoint: String,
         error: String,
     },
-    /// hushwire uses an address that the name no longer has.
+    /// hushwire uses an address that the host name no longer resolves to.
     Stale {
         endpoint: String,
         resolved: SocketAddr,
@@ -109,7 +110,7 @@ pub(crate) struct Replies {
     pub(crate) count: usize,
     /// True if a ping as large as the largest gossip datagram was answered.
     pub(crate) has_large: bool,
-    /// The median, if there are enough replies.
+    /// The median round-trip time, if there are enough replies.
     pub(crate) round_trip: Option<Duration>,
 }
 
@@ -120,17 +121,17 @@ pub(crate) enum NoPings {
     Filtered,
     /// This process may not open a socket for ICMP.
     Denied,
-    /// Any other reason, in words.
+    /// Any other error, with its message.
     Failed(String),
 }
 
-/// A counter of this kernel that has risen.
+/// A kernel drop counter that has increased.
 pub(crate) struct Drops {
     pub(crate) cause: Cause,
     pub(crate) counter: String,
     pub(crate) rise: u64,
     pub(crate) time: Duration,
-    /// The failing peers whose packets the counter can count.
+    /// The failing peers whose packets may be among the counted drops.
     pub(crate) peers: Vec<String>,
 }
 
@@ -199,8 +200,8 @@ impl Traffic {
         self.pings.as_ref().ok().copied().filter(|replies| replies.count > 0)
     }
 
-    /// Returns true if datagrams were lost. If the small pings pass, only large ones were, which
-    /// [`Self::drops_large`] covers.
+    /// Returns true if datagrams were lost. Gaps do not count if the small pings pass: then only
+    /// large datagrams were lost, which [`Self::drops_large`] covers.
     pub(crate) fn has_loss(&self) -> bool {
         self.lost_datagrams >= LOSS_THRESHOLD as u64
             && self.pings.as_ref().ok().is_none_or(Replies::is_lossy)
