@@ -1,4 +1,4 @@
-//! The section of this machine's Alertmanager, and the rules for where its gossip port is open.
+//! The Alertmanager section of the report, and the rules for where the gossip port is open.
 
 use super::check::{Check, THIS_MACHINE};
 use super::supervisor::ROLLING_STEP;
@@ -64,7 +64,7 @@ impl Section<'_> {
         checks
     }
 
-    /// Returns the one failure for a member that does not listen on the overlay.
+    /// Returns the single failure for a member that does not listen on the overlay.
     fn not_listening(&self, next_step: Option<&NextStep>) -> Check {
         // A sidecar that shares the member's PID namespace can see the first deploy's `--migrate`.
         if let Some(launch) = &self.seen.alertmanager.launch
@@ -108,7 +108,7 @@ impl Section<'_> {
         }
         checks.extend(members::checks(facts, config, seen, member));
 
-        // `strict` would cut off a member that has not moved. We can rule that out only if the
+        // `strict` would cut off a member that has not migrated. We can rule that out only if the
         // local member is in the cluster, and we have its member list.
         let may_propose_strict = member.listed.is_some()
             && !self.runs_alone()
@@ -181,8 +181,9 @@ impl Section<'_> {
         }
     }
 
-    /// Returns true if a sidecar sees what the first deploy of a live cluster leaves: a member on
-    /// all addresses, and no `strict`. It cannot see whether the launcher has `--migrate=listen`.
+    /// Returns true if, to a sidecar, this looks like the first deploy of a live cluster: the
+    /// member listens on all addresses, and `strict` is off. A sidecar cannot see whether the
+    /// launcher has `--migrate=listen`.
     fn may_be_first_deploy(&self) -> bool {
         self.facts.deployment == Deployment::Sidecar
             && !self.config.is_strict()

@@ -49,19 +49,19 @@ pub(super) struct Check {
     pub(super) risk: Option<String>,
 }
 
-/// The advice of a check. A deployment may replace the steps, and nothing else: whatever was
-/// found out about the cause belongs in the other fields.
+/// The advice of a check. A deployment may replace only `steps`, so findings about the cause belong
+/// in the other fields.
 #[derive(Clone, Debug, Default)]
 struct Fix {
     /// The start of the first sentence, such as "the likely cause is …. Otherwise, ".
     prefix: String,
     /// Empty if there is nothing to do.
     steps: String,
-    /// Set if the steps are a host's, and other deployments may have their own.
+    /// Set if the steps are written for a host, and other deployments may replace them.
     advice: Option<Advice<'static>>,
     /// The sentences after the steps.
     hints: Vec<String>,
-    /// The lines below all that.
+    /// The lines printed below the steps and hints.
     footnotes: Vec<String>,
 }
 
@@ -84,7 +84,7 @@ impl Check {
         Self { verdict: Verdict::Note, ..Self::passed(message) }
     }
 
-    /// Returns a failure in the words of the table of causes.
+    /// Returns a failure with the standard message and fix of its cause.
     pub(super) fn failed(cause: Cause, context: Context<'_>) -> Self {
         Self::diagnosed(cause, cause.message(context), cause.fix(context))
     }
@@ -94,7 +94,7 @@ impl Check {
         Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
     }
 
-    /// Returns a failure with its own message, and with the steps for a host.
+    /// Returns a failure with a custom message, and custom steps for a host.
     pub(super) fn diagnosed(
         cause: Cause,
         message: impl Into<String>,
@@ -104,7 +104,7 @@ impl Check {
         Self { verdict: Verdict::Failed(cause), fix, ..Self::passed(message) }
     }
 
-    /// Returns a failure with its own message.
+    /// Returns a failure with a custom message, and the standard fix of its cause.
     pub(super) fn failed_with_message(cause: Cause, message: impl Into<String>) -> Self {
         Self { message: message.into(), ..Self::failed_here(cause, "") }
     }
@@ -118,19 +118,19 @@ impl Check {
         Self { verdict: self.cause().map_or(self.verdict, Verdict::Warning), ..self }
     }
 
-    /// Sets steps that hold in this deployment as they are.
+    /// Sets steps that already fit this deployment, so they are never replaced.
     pub(super) fn with_fix(mut self, steps: impl Into<String>) -> Self {
         self.fix.advice = None;
         self.with_host_fix(steps)
     }
 
-    /// Sets a host's commands, which another deployment may replace with its own.
+    /// Sets steps for a host, which another deployment may replace with its own.
     pub(super) fn with_host_fix(mut self, steps: impl Into<String>) -> Self {
         self.fix.steps = steps.into();
         self
     }
 
-    /// Puts words in front of the fix.
+    /// Prepends text to the fix.
     pub(super) fn with_prefix(mut self, text: &str) -> Self {
         self.fix.prefix.insert_str(0, text);
         self
@@ -142,7 +142,7 @@ impl Check {
         self
     }
 
-    /// Adds a line below the fix, if there is such a line.
+    /// Adds a line below the fix, unless `line` is `None`.
     pub(super) fn with_footnote(mut self, line: Option<String>) -> Self {
         self.fix.footnotes.extend(line);
         self
@@ -191,7 +191,7 @@ impl Fix {
         }
         let steps =
             self.advice.and_then(|advice| advice.words(deployment, machine)).unwrap_or(self.steps);
-        // Steps of several lines end in one to copy, which a hint must not continue.
+        // Multi-line steps end in a command to copy, so a hint must start on a new line.
         let mut separator = if steps.contains('\n') { "\n" } else { ". " };
 
         let mut text = self.prefix + &steps;

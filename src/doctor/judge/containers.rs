@@ -52,7 +52,8 @@ pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
     checks
 }
 
-/// Returns a failure if the files name a container, and the service may not enter one.
+/// Returns a failure if the configuration names a container, but hushwire's service lacks the
+/// capabilities to enter it.
 pub(super) fn drop_in(facts: &Facts, containers: &Containers) -> Option<Check> {
     let MissingDropIn { unit, netns, is_installed } = containers.missing_drop_in.as_ref()?;
     let problem = if *is_installed { "was not restarted with" } else { "lacks" };
@@ -107,8 +108,8 @@ pub(super) fn unpublish_fix(facts: &Facts, containers: &Containers) -> Option<St
     })
 }
 
-/// Names the running containers if the member's is missing. They may be another team's, so it is
-/// only a hint.
+/// Lists the running Alertmanager containers if the member's container is missing. They may belong
+/// to another team, so this is only a hint.
 pub(super) fn candidates_hint(facts: &Facts, containers: &Containers) -> Option<String> {
     let config = facts.config.as_ref()?;
     let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
@@ -173,7 +174,8 @@ fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Ch
     setup_failure(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}"))
 }
 
-/// Returns why there is no member, if the interface goes to the wrong place.
+/// Returns a failure if the member is missing because hushwire puts the interface into the wrong
+/// namespace.
 fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
     if let Some(container) = setup.all.iter().find(|container| container.is_meant_for_us) {
         return Some(not_selected(config, setup, &container.details));
@@ -356,7 +358,7 @@ fn setup_failure(message: &str, fix: impl Into<String>) -> Check {
         .with_risk("its container is not set up correctly")
 }
 
-/// Returns the fix for a missing line. `section` is where a Compose file has it.
+/// Returns the fix for a missing line. `section` is where the line belongs in a Compose file.
 fn add_line_fix(container: &Details, line: &str, section: &str) -> String {
     let place = match container.service() {
         Some(_) => format!("to its {section} in the Compose file"),

@@ -21,7 +21,7 @@ pub(super) fn checks(
         let cause = diagnosis.kind;
         let subject = subject(view, diagnosis);
         let is_here = subject == Subject::ThisMachine;
-        // The rules for this machine say more about these.
+        // The rules for this machine report these causes in more detail.
         if is_here && matches!(cause, Cause::NoInterface | Cause::NoAlertmanager) {
             continue;
         }

@@ -59,7 +59,8 @@ pub(super) fn fallback(peer: &PeerStatus, faults: &[Fault]) -> Check {
     let messages: Vec<_> = failures.iter().map(|failure| failure.message.as_str()).collect();
     let summary = failure(Cause::NoTcpFallback, peer, &messages.join("; "));
 
-    // The fix for a refusal is to start hushwire there, but it is running.
+    // Skip the usual fix for a refused connection, which is to start hushwire on the peer: the peer
+    // is up.
     let is_refused = faults.iter().any(|fault| matches!(fault, Fault::TcpRefused(_)));
     match failures.first().and_then(Check::cause).filter(|_| !is_refused) {
         Some(first) => {

@@ -1,5 +1,5 @@
-//! The rules for Alertmanager's own files. It starts and pages without access to its storage, and
-//! notices only when it tries to save.
+//! The rules for Alertmanager's own files. Alertmanager starts and pages even without access to its
+//! storage, and notices the problem only when it tries to save.
 
 use super::check::Check;
 use crate::cause::Cause;
@@ -9,8 +9,9 @@ use crate::text::shell;
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
     users: in a container, delete cap_drop, or add that to cap_add. Or give that directory to root";
 
-/// `is_supervised` is true under `hushwire run`, which changes Alertmanager's user. An unwritable
-/// storage may then be our doing, so it is a failure.
+/// Checks Alertmanager's storage and configuration file. `is_supervised` is true under
+/// `hushwire run`, which changes Alertmanager's user. That change may have made the storage
+/// unwritable, so this is then a failure instead of a warning.
 pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     let storage = files.storage.as_ref().map(storage);
     let storage = storage.map(|check| if is_supervised { check } else { check.into_warning() });
@@ -27,7 +28,7 @@ pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     checks
 }
 
-/// Warns if Alertmanager has refused its file at the last reload.
+/// Warns if Alertmanager has rejected its configuration file at the last reload.
 pub(super) fn refused_reload(listening: &Listening, files: &Files) -> Option<Check> {
     let metrics = listening.api.as_ref().ok()?.metrics.as_ref().ok()?;
     metrics.has_refused_reload.then(|| match files.replaced_configuration {

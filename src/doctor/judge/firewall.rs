@@ -10,8 +10,8 @@ use crate::health::status::Status;
 /// How to let overlay traffic pass a firewall.
 pub(super) struct OverlayFix {
     pub(super) text: String,
-    /// True if the text quotes the rule that drops the traffic. That is a finding, so no deployment
-    /// may replace it.
+    /// True if the text quotes the rule that drops the traffic. The quote is evidence, so no
+    /// deployment-specific advice may replace it.
     quotes_rule: bool,
 }
 
@@ -47,7 +47,8 @@ pub(super) fn overlay_fix(
     let quotes_rule = exemption.is_some();
     let mut text = exemption.unwrap_or_else(|| traffic.advice(firewalls.of(direction), "here"));
 
-    // One drop hides the next, so also cover each direction that denies by default.
+    // After this fix, another rule may still drop the traffic, so also cover each direction that
+    // denies by default.
     for direction in quotes_rule.then_some(direction).into_iter().chain([direction.opposite()]) {
         let mut denying = firewalls.of(direction).to_vec();
         denying.retain(|firewall| firewall.denies_by_default);
@@ -77,7 +78,7 @@ pub(super) fn udp_fix(
     format!("{advice}\nFor a machine with another firewall, see {guide}")
 }
 
-/// Returns advice with the rule that lets the tunnel's datagrams leave for a port.
+/// Returns advice with the rule that allows the tunnel's outbound datagrams to a port.
 pub(super) fn underlay_fix(firewalls: &[Firewall], port: u16) -> String {
     let rule =
         |tool: &Tool| format!("`{}`{}", tool.underlay_rule(port), tool.placement(Direction::Out));
@@ -126,8 +127,8 @@ fn tools(firewalls: &[Firewall]) -> impl Iterator<Item = &Tool> {
     firewalls.iter().map(|firewall| &firewall.tool).chain(fallback)
 }
 
-/// Returns advice that quotes a rule of this machine, if one drops the overlay's addresses. An
-/// added accept does not help against it: it comes too late, or does not last.
+/// Returns advice that quotes the local rule that drops the overlay's addresses, if there is one.
+/// Adding an accept rule does not help: it would be evaluated too late, or would not persist.
 fn address_rule_fix(
     facts: &Facts,
     firewalls: &Firewalls,
@@ -181,7 +182,7 @@ impl Tool {
         }
     }
 
-    /// Returns the rule that lets the tunnel's datagrams leave this machine for a port.
+    /// Returns the rule that allows the tunnel's outbound datagrams to a port.
     fn underlay_rule(&self, port: u16) -> String {
         match self {
             Self::Ufw { has_deny_rules } => {
@@ -215,7 +216,8 @@ fn ufw_commands(rule: &str, has_deny_rules: bool) -> Vec<String> {
     if !has_deny_rules {
         return vec![format!("ufw {rule}")];
     }
-    // `prepend` skips a rule that exists further down. Deleting one that does not exist succeeds.
+    // `ufw prepend` skips a rule that already exists further down, so delete the rule first.
+    // Deleting a missing rule succeeds.
     vec![format!("ufw delete {rule}"), format!("ufw prepend {rule}")]
 }
 

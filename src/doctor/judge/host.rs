@@ -125,8 +125,8 @@ pub(super) fn running(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Ve
     checks
 }
 
-/// Returns how to apply a setting such as `net.ipv4.ip_forward=1`, which each container has its own
-/// copy of.
+/// Returns advice on setting a sysctl such as `net.ipv4.ip_forward=1`. The advice depends on the
+/// deployment, because each container has its own value.
 pub(crate) fn sysctl_fix(setting: &str, deployment: &Deployment) -> String {
     Advice::SetSysctl(setting).or(deployment, format!("run `sysctl {setting}`"))
 }
@@ -182,7 +182,7 @@ fn invalid_file(errors: &Errors) -> Check {
 
 /// Returns the conflicts of the file with this machine, and the warnings of the running hushwire.
 fn conflicts(facts: &Facts, status: &DaemonState) -> Vec<Check> {
-    // The checks of Alertmanager and of the interface say more about these.
+    // The checks of Alertmanager and of the interface report these warnings in more detail.
     let has_own_check = |warning: &&Warning| {
         matches!(warning.kind, Kind::Outside(_)) || status.interface.is_down_because_of(warning)
     };

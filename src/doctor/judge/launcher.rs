@@ -1,5 +1,5 @@
-//! Words how this machine's Alertmanager gets the launcher, for `doctor` and `status`. Adding the
-//! overlay's flags by hand would fail on a repeated flag.
+//! The advice on adding the launcher to this machine's Alertmanager, for `doctor` and `status`. It
+//! never suggests adding the overlay's flags by hand, because Alertmanager rejects a repeated flag.
 
 use crate::deployment::{Advice, Deployment, Machine};
 use crate::doctor::facts::alertmanager::{ContainerStart, Starter};
@@ -15,7 +15,7 @@ pub(crate) fn fix(deployment: &Deployment, starter: &Starter) -> String {
     specific_fix(deployment, starter).unwrap_or_else(|| GENERAL_FIX.to_owned())
 }
 
-/// Returns `None` if nothing is known beyond [`GENERAL_FIX`].
+/// Returns the fix for this deployment and starter; `None` if only [`GENERAL_FIX`] applies.
 pub(crate) fn specific_fix(deployment: &Deployment, starter: &Starter) -> Option<String> {
     match starter {
         Starter::Unknown => Advice::AddLauncher.words(deployment, Machine::This),

@@ -1,6 +1,7 @@
 //! Names the likely cause of a silent peer, where the configuration or a kernel setting shows one.
 //!
-//! It proves nothing, so it changes neither a message nor the exit status.
+//! A likely cause is only a guess, so it extends the fix, and changes neither the message nor the
+//! exit status.
 
 use std::net::IpAddr;
 
@@ -12,7 +13,7 @@ use crate::doctor::facts::tunnels::{Endpoints, StrictUplink, Underlay};
 
 pub(super) const LOOSE_REVERSE_PATH: &str = "net.ipv4.conf.all.rp_filter=2";
 
-/// Extends the fix of a failure that only says that datagrams are missing.
+/// Adds the likely cause to the fix of a failure whose only evidence is missing datagrams.
 pub(super) fn explain(failure: Check, facts: &Facts, underlay: &Underlay) -> Check {
     let Some(cause) = failure.cause().filter(|cause| is_unexplained(*cause)) else {
         return failure;
@@ -35,8 +36,8 @@ fn is_unexplained(cause: Cause) -> bool {
         || cause.is_silence() && cause != Cause::TcpSilent
 }
 
-/// Adds that a silent peer may lack this machine's key. WireGuard does not respond to an unknown
-/// key.
+/// Adds a hint that a silent peer may lack this machine's key. WireGuard does not respond to an
+/// unknown key.
 fn with_missing_key_hint(failure: Check, cause: Cause, facts: &Facts) -> Check {
     let (Some(config), Some(status)) = (&facts.config, facts.status()) else { return failure };
     let file = match (cause, &failure.subject) {

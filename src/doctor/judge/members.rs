@@ -63,7 +63,7 @@ pub(super) fn checks(
     checks
 }
 
-/// Returns the failure for a member that the local one does not list.
+/// Returns the failure for a member that the local Alertmanager does not list.
 fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
     let Missing { name: peer, address, here, there, has_no_label } = missing;
     let failure =

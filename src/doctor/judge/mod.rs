@@ -2,7 +2,7 @@
 //!
 //! Each rule states what was observed, and names a cause only if there is evidence for it. A probe
 //! that could not run is never reported as passed. No rule hides another's failure: [`precedence`]
-//! has the one table of which failure explains or excuses which.
+//! alone decides which failures are hidden or downgraded.
 
 mod alertmanager;
 mod check;
@@ -76,7 +76,8 @@ fn tunnel_checks(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Vec<Che
     let mut checks = host::running(facts, daemon, seen);
     checks.extend(peers::local_drops(facts, daemon, &seen.tunnels));
     for own in diagnoses.extract_if(.., |check| check.subject == Subject::ThisMachine) {
-        // The peers can report what this machine has found itself, such as a clock step.
+        // Skip duplicates: the peers can report a cause that this machine has already found, such
+        // as a clock step.
         if checks.iter().all(|check| check.cause() != own.cause()) {
             checks.push(own);
         }

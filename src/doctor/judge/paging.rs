@@ -1,4 +1,4 @@
-//! Finds what makes a complete cluster page twice or late: Alertmanager's configuration, its
+//! Finds causes of duplicate or late pages in a complete cluster: Alertmanager's configuration, its
 //! receivers and its alerts.
 //!
 //! hushwire cannot prevent any of these, and the operator may intend them. So they are warnings.
@@ -21,7 +21,7 @@ const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The size of a cluster.
 struct Size {
-    /// The members that the file expects, or that Alertmanager lists if those are more.
+    /// The number of members that the file expects or that Alertmanager lists, whichever is larger.
     members: usize,
     /// The number of expected members that Alertmanager does not list. That many failed peers in
     /// its metrics need no warning.
@@ -75,7 +75,7 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
     checks
 }
 
-/// Names what [`checks`] has ruled out. Other causes of duplicates are beyond it.
+/// Lists the causes that [`checks`] has ruled out. It cannot detect other causes of duplicates.
 fn describe_checked(member: &Member, age: Option<Duration>) -> String {
     // A member that is absent counts as a failed peer too, but its address is not stale.
     let checked = "it has no short group_interval, stale peer addresses, failed notifications or replica labels";
@@ -168,7 +168,8 @@ fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
     Some(Check::failed(Cause::FailingReceiver, context).into_warning())
 }
 
-/// Warns of two alerts that are equal but for labels such as `replica` and `prometheus_replica`.
+/// Warns of two alerts that are identical except for labels such as `replica` and
+/// `prometheus_replica`.
 fn replica_label(alerts: &[Labels]) -> Option<Check> {
     let is_replica = |name: &str| name.trim_end_matches('_').rsplit('_').next() == Some("replica");
 

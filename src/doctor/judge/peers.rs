@@ -20,7 +20,8 @@ use crate::text::wrap::duration;
 /// peer timeout.
 const MAX_CLOCK_OFFSET: f64 = 15.0;
 
-/// Returns the section of one peer. `diagnoses` are the failures that the reports put there.
+/// Returns the checks of one peer. `diagnoses` are the failures that the machines' reports
+/// attribute to this peer.
 pub(super) fn checks(
     facts: &Facts,
     daemon: &Daemon,
@@ -78,8 +79,8 @@ fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> 
     let check = Check::passed(format!("up, last datagram {age} ago"));
     let files = view.direct_report(peer).zip(status.configuration.as_ref());
     match files.filter(|(there, here)| there.configuration != here.hash) {
-        // A report has only the hash of the text. Even other settings would be no failure, because
-        // machines may have some of their own.
+        // A report has only the hash of the text. Even different settings are no failure, because
+        // some settings may be specific to a machine.
         Some(_) if !matches!(facts.deployment, Deployment::Pod(_)) => check.with_fix(
             "the text of its configuration file differs from ours, perhaps only in comments or layout",
         ),
@@ -100,7 +101,7 @@ fn is_tcp_by_choice(facts: &Facts, peer: &PeerStatus) -> bool {
         || peer.udp_endpoints().next().is_none() && !peer.configured_endpoints.is_empty()
 }
 
-/// Returns what would let UDP pass to a peer that uses the TCP fallback.
+/// Returns advice on allowing UDP to a peer that uses the TCP fallback.
 fn udp_advice(facts: &Facts, status: &Status, peer: &PeerStatus) -> String {
     let endpoint = peer.udp_endpoints().next();
     let there = endpoint.and_then(|endpoint| endpoint.rsplit_once(':')).filter(|_| peer.tcp.to);
@@ -118,8 +119,8 @@ fn udp_advice(facts: &Facts, status: &Status, peer: &PeerStatus) -> String {
     }
 }
 
-/// Returns what the probes through the tunnel show about packet loss, and about the largest gossip
-/// datagram.
+/// Checks the probes through the tunnel for packet loss, and for whether the largest gossip
+/// datagram passes.
 fn traffic_checks(probe: &PeerProbe, traffic: &Traffic) -> Vec<Check> {
     let peer = &probe.peer;
     if traffic.has_loss() {
@@ -178,7 +179,7 @@ fn packet_loss(probe: &PeerProbe, traffic: &Traffic) -> Check {
     }
 }
 
-/// Returns why the TCP fallback does not work. That does not explain why UDP fails.
+/// Checks the TCP fallback. Its failures do not explain why UDP fails.
 fn tcp_fallback(daemon: &Daemon, probe: &PeerProbe) -> Vec<Check> {
     let PeerProbe { peer, tcp_faults, tunnel, .. } = probe;
     match daemon.state.fallback(peer) {

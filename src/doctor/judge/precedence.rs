@@ -1,4 +1,4 @@
-//! The table of which failure explains or excuses which.
+//! The precedence table: a root cause hides or downgrades the failures that are its symptoms.
 //!
 //! Only a failure on this machine takes precedence, and only while it is itself still in the list.
 //! The rows apply from top to bottom, and no row affects a failure that an earlier row has relied
@@ -10,7 +10,7 @@ use crate::doctor::facts::Facts;
 use crate::health::status::PeerStatus;
 
 struct Row {
-    /// Any one of these takes precedence.
+    /// Any of these causes takes precedence over the symptoms.
     causes: &'static [Cause],
     effect: Effect,
     symptoms: &'static [Cause],
@@ -20,9 +20,10 @@ struct Row {
 #[derive(Clone, Copy)]
 enum Effect {
     Hide,
-    /// Hides the symptom, and appends its message to that of the cause.
+    /// Hides the symptom, and appends its message to the cause's message.
     Merge,
-    /// Downgrades the symptom to a warning, and says in front of its fix when it is normal.
+    /// Downgrades the symptom to a warning, and prefixes its fix with this text, which says when
+    /// the symptom is normal.
     Downgrade(&'static str),
 }
 
@@ -32,7 +33,7 @@ enum Scope {
     ThisMachine,
     ThisMachineWhileStopped,
     OtherMachines,
-    /// A peer that has never answered, or this machine if none has.
+    /// A peer that has never answered, or this machine if no peer has ever answered.
     NeverAnswered,
 }
 
@@ -48,8 +49,7 @@ const TABLE: &[Row] = &[
     hides(&[ContainerSetup], &[NoContainer]),
     // One reload fixes both.
     hides(&[KeyNotReloaded], &[NotReloaded]),
-    // `hushwire run` knows why its member is not on the overlay. The sockets show only that it is
-    // not.
+    // `hushwire run` knows why its member is not on the overlay. The sockets show only the symptom.
     hides(&[PortInUse], &[FirstDeploy, ProxiedFirstDeploy, OutdatedAddress]),
     hides(
         &[PortInUse, FirstDeploy, ProxiedFirstDeploy, OutdatedAddress],
@@ -76,8 +76,8 @@ const TABLE: &[Row] = &[
             &[NotMigrated],
         )
     },
-    // Between the two deploys of a live cluster, the only failure is the one that names the next
-    // step. A reader who must overlook some failures will overlook a real one too.
+    // Between the two deploys of a live cluster, report only the failure that names the next step.
+    // An operator who has to ignore expected failures will miss a real failure too.
     hides(FIRST_DEPLOYS, &[NotMigrated, StrayMember]),
     Row {
         causes: FIRST_DEPLOYS,

@@ -25,7 +25,8 @@ fn started_by_unit(container: &OwnedContainer, unit: &Unit) -> Vec<Check> {
         checks.extend(disabled_unit(unit));
     }
 
-    // A unit that runs `docker compose up --detach` leaves a crash to Docker.
+    // A unit that runs `docker compose up --detach` relies on Docker to restart the container after
+    // a crash.
     let details = &container.details;
     if unit.restarts == Some(false) && details.has_restart_policy() && !container.restarts() {
         let event = "a crash that follows a reload by SIGHUP";
@@ -62,10 +63,11 @@ fn disabled_unit(unit: &Unit) -> Option<Check> {
     Some(Check::warning(Cause::MemberNotEnabled, &name).with_fix(fix).with_risk(risk))
 }
 
-/// Checks a container that only its engine would start again.
+/// Checks a container that only Docker or podman would restart.
 ///
 /// Docker treats a reload by `docker kill --signal HUP` as a manual stop. Afterwards, only `always`
-/// starts the container at a boot, and only one with a stop signal is restarted after a crash.
+/// starts the container at a boot, and only a container with a stop signal is restarted after a
+/// crash.
 fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     let details = &container.details;
     let is_compose = details.service().is_some();

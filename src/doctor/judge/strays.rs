@@ -12,8 +12,8 @@ use crate::doctor::facts::alertmanager::{
 };
 use crate::text;
 
-/// Returns a failure for each member outside the overlay. The live ones share a single failure
-/// while this machine's member is in their cluster, because they share its next step.
+/// Returns a failure for each member outside the overlay. While the local member is in their
+/// cluster, the live strays share a single failure, because they all need the same next step.
 pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
     let member = alertmanager.member.as_ref();
     let is_in_live_cluster =
@@ -23,7 +23,7 @@ pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
 
     let mut checks = Vec::new();
     if !cluster.is_empty() {
-        // Also ask the strays whether they use TLS. If the local member listens on a single address
+        // Also check whether the strays use TLS. If the local member listens on a single address
         // outside the overlay, we have not found its process, and do not know its flags.
         let may_be_encrypted = member.is_some_and(Member::has_tls)
             || alertmanager.strays.iter().any(Stray::may_be_encrypted);
@@ -66,7 +66,7 @@ fn failure(facts: &Facts, strict: &Strict, stray: &Stray, cause: Cause) -> Check
     Check::failed_with_message(cause, message).with_fix(fix)
 }
 
-/// Returns what happens to the gossip with a member outside the overlay.
+/// Describes how gossip is affected by a member outside the overlay.
 fn effect(facts: &Facts, strict: &Strict, stray: &Stray) -> &'static str {
     match (stray.state, &strict.rule) {
         (StrayState::Alone, _) => "it runs alone, and notifies on its own",
@@ -90,7 +90,8 @@ fn effect(facts: &Facts, strict: &Strict, stray: &Stray) -> &'static str {
     }
 }
 
-/// Fails if `strict` is on, and omits Alertmanager's user. If it is off, may propose turning it on.
+/// Fails if `strict` is on, and omits Alertmanager's user. If `strict` is off and `may_propose` is
+/// true, suggests turning it on.
 pub(super) fn strict(facts: &Facts, strict: &Strict, may_propose: bool) -> Option<Check> {
     let owner = strict.owner.as_ref()?;
     let value = match &owner.name {

@@ -1,4 +1,4 @@
-//! The rules that only `hushwire run` needs, or that its process can answer better.
+//! The rules that apply only to `hushwire run`, or for which its process gives better evidence.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,8 @@ use crate::doctor::facts::Facts;
 use crate::doctor::facts::supervisor::{PortHolder, Supervisor};
 
 pub(crate) const NOT_STARTED: &str = "the tunnel of `hushwire run` has not started";
-/// The steps after the first deploy, for members that can take a rolling restart and for others.
+/// The step after the first deploy: `ROLLING_STEP` if the members allow a rolling restart, and
+/// otherwise `QUICK_STEP`.
 pub(super) const ROLLING_STEP: &str = "`hushwire wait --joined` must pass on each machine. Then \
     delete --migrate=listen, on one machine at a time, two minutes apart";
 const QUICK_STEP: &str = "follow \"TLS, or a proxy on the gossip port\" in \
@@ -124,8 +125,8 @@ fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
     failure("it has had the first deploy, so it still gossips outside the overlay", fix)
 }
 
-/// Returns true if the launcher has left the member its old address, as it does if a proxy holds
-/// the gossip port.
+/// Returns true if the launcher has kept the member's old listen address, as it does if a proxy
+/// holds the gossip port.
 fn is_proxied(flags: &Flags) -> bool {
     flags.listen_address().is_some_and(|address| !address.ip().is_unspecified())
 }

@@ -14,10 +14,12 @@ use crate::doctor::facts::gossip::SlowPeer;
 const PROBE: &str = "--cluster.probe-interval";
 const PUSH_PULL: &str = "--cluster.pushpull-interval";
 const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
-/// The traffic that is worth a note, in bytes per second. It amounts to 9 GB a day.
+/// The traffic above which a longer interval is suggested, in bytes per second. It amounts to 9 GB
+/// a day.
 const TRAFFIC_THRESHOLD: f64 = 100e3;
 
-/// Returns what the timers cost. The cluster works with any of them, so none of this is a failure.
+/// Reports the drawbacks of the timer values. The cluster works with any values, so these checks
+/// never fail.
 pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) -> Vec<Check> {
     let Some(flags) = &member.flags else { return Vec::new() };
     let Timers { source, state_size } = timers;
@@ -38,7 +40,7 @@ pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) 
 /// Returns a warning for each flag that replaces the launcher's timer with Alertmanager's default.
 fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
     let mut defaults = vec![(PROBE, DEFAULT_PROBE_INTERVAL)];
-    // A large state is a good reason for a long interval, and an unmeasured one may be large.
+    // A large state is a good reason for a long interval, and an unmeasured state may be large.
     if state_size > 0 && traffic(state_size, timers::PUSH_PULL_INTERVAL) <= TRAFFIC_THRESHOLD {
         defaults.push((PUSH_PULL, DEFAULT_PUSH_PULL_INTERVAL));
     }
@@ -94,8 +96,8 @@ fn heavy_traffic(flags: &Flags, state_size: u64) -> Option<Check> {
     })
 }
 
-/// Returns bytes per second. In each interval, a member starts one exchange and on average answers
-/// one. Each carries its whole state.
+/// Returns the push/pull traffic in bytes per second. In each interval, a member starts one
+/// exchange and on average answers one. It sends its whole state in each exchange.
 fn traffic(state_size: u64, interval: Duration) -> f64 {
     2.0 * state_size as f64 / interval.as_secs_f64()
 }
@@ -106,7 +108,7 @@ pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
     let needed = probe_flags_for(slow.round_trip, member.probe_interval());
     let round_trip = slow.round_trip.as_millis();
     if member.flags.is_none() {
-        // Its flags are hidden, so it may already have the needed ones.
+        // Its flags are hidden, so it may already have the flags that it needs.
         let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
         let alternative = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
         return Check::skipped(format!(

@@ -1,7 +1,7 @@
 //! Answers whether gossip is encrypted.
 //!
 //! `no` needs evidence of a member that gossips outside the overlay without TLS or a proxy. `yes`
-//! needs evidence that this member, and each one that it lists, gossips only on the overlay.
+//! needs evidence that this member, and each member that it lists, gossips only on the overlay.
 
 use super::Local;
 use crate::config::Peer;
@@ -89,7 +89,7 @@ fn check_own_port(
     } else if is_proxied {
         unknown("Alertmanager gossips through a proxy, outside the overlay")
     } else if local.listed.is_err() && !alertmanager.strays.iter().any(is_plaintext) {
-        // Without its list, a proxy cannot be ruled out.
+        // Without the member list, a proxy cannot be ruled out.
         Unknown(format!(
             "Alertmanager listens outside the overlay, on {address}, and its member list cannot be read"
         ))
@@ -213,8 +213,8 @@ fn check_listed_peers(
     check_full_mesh(daemon, &listed)
 }
 
-/// Requires that no listed member's file lacks another's machine. Gossip for an address that is
-/// not in the file leaves by the default route.
+/// Requires the file on each listed member's machine to include all other listed machines. Gossip
+/// for an address that is not in the file leaves by the default route.
 fn check_full_mesh(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> {
     let machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
     let members: Vec<_> =
@@ -234,7 +234,7 @@ fn reports_open_ports(version: &str) -> bool {
     (numbers.next(), numbers.next()) >= (Some(0), Some(8))
 }
 
-/// Requires that nothing leads other hosts to a member on the overlay, except for the tunnel.
+/// Requires the tunnel to be the only path by which other hosts can reach the member.
 fn check_no_other_path(config: &Config, member: &Member) -> Result<(), Objection> {
     if let Some(address) = member.wrong_address(config) {
         return Err(Unknown(format!("Alertmanager advertises {address}")));

@@ -23,7 +23,7 @@ pub(super) fn answer(
         Err(reason) => return format!("unknown; {reason}"),
     };
 
-    // Without a cluster, it lists not even itself.
+    // Without a cluster, Alertmanager does not even list itself.
     let count = listed.len().max(1);
     let expected = config.member_count();
     let missing = missing_members_problem(config, seen, local, count);
@@ -39,7 +39,8 @@ pub(super) fn answer(
     answer
 }
 
-/// Says which members are missing, or how many if the entries outside the overlay hide that.
+/// Names the missing members. Returns only their number if entries outside the overlay cannot be
+/// matched to peers.
 fn missing_members_problem(
     config: &Config,
     seen: &Observations,
@@ -60,7 +61,7 @@ fn missing_members_problem(
     let (found, unlisted): (Vec<_>, Vec<_>) =
         peers.partition(|peer| local.addresses().any(|address| is_at(peer, address)));
 
-    // One of the other entries is its own. The rest may be any of the unlisted peers.
+    // One of the unmatched entries is the local member. The rest may be any of the unlisted peers.
     let is_on_overlay = local.addresses().all(|address| config.is_in_overlay(address.ip()));
     let unidentified = if is_on_overlay { 0 } else { count.saturating_sub(found.len() + 1) };
     let number = unlisted.len().saturating_sub(unidentified);

@@ -1,8 +1,8 @@
-//! Answers the three questions that `doctor` exists for: is gossip encrypted, are all members
-//! there, and will this one start again?
+//! Answers the three main questions of `doctor`: is gossip encrypted, are all members there, and
+//! will the local member start again?
 //!
-//! An answer claims only what was observed. It never has the marks of the checks, which guides and
-//! scripts count.
+//! An answer claims only what was observed. It never contains a check's status marker, because
+//! guides and scripts count those markers.
 
 mod encrypted;
 mod members;
@@ -43,14 +43,14 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
 
 /// This machine's Alertmanager, on the overlay or not.
 struct Local<'a> {
-    /// The address of its gossip port; `None` if that is closed.
+    /// The address of its gossip port; `None` if the port is closed.
     address: Option<SocketAddr>,
     has_tls: bool,
     listed: Result<&'a Alive, &'static str>,
 }
 
 impl<'a> Local<'a> {
-    /// Returns the reason if it was not found.
+    /// Finds the local Alertmanager, or returns the reason why it was not found.
     fn find(facts: &Facts, seen: &'a Observations) -> Result<Self, &'static str> {
         let Alertmanager { member, elsewhere, not_entered, .. } = &seen.alertmanager;
         let unreadable = "Alertmanager's member list cannot be read";

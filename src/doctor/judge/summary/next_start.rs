@@ -61,9 +61,10 @@ fn risks(checks: &[Check]) -> Vec<String> {
 }
 
 enum Restart {
-    /// Something restarts it, or a check says that nothing does.
+    /// Something restarts Alertmanager, or another check already reports that nothing does.
     Known,
-    /// Its unit leaves it down after a crash. That may be intended, so it has no check.
+    /// Its unit does not restart Alertmanager after a crash. That may be intended, so only the
+    /// summary reports it.
     Risky(String),
     Unknown,
 }
@@ -93,7 +94,7 @@ fn restart_of_container(container: &OwnedContainer) -> Restart {
         }
         Some(unit) => restart_by_unit(unit),
         None if details.is_orchestrated() => Restart::Known,
-        // Only an optional unit of podman applies a restart policy at a boot.
+        // podman applies a restart policy at boot only through an optional systemd unit.
         None if container.is_podman => Restart::Unknown,
         None if details.service().is_some() => Restart::Known,
         None if container.restarts() && container.starts_at_boot() => Restart::Known,
