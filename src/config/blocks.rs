@@ -205,7 +205,7 @@ fn warn_of_keepalive(blocks: &[Block<'_>]) {
     }
 }
 
-/// Reports overlay addresses that overlap with an endpoint, or with those of an earlier block.
+/// Reports overlay addresses that overlap with an endpoint, or with an earlier block's addresses.
 fn check_address_overlaps(blocks: &[Block<'_>]) {
     // Endpoint addresses count as taken. If one were an overlay address too, the firewall would
     // drop the tunnel's own datagrams to it.
@@ -247,8 +247,8 @@ pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
             .any(|(at, endpoint)| Some(*at) != value_offset || endpoint.protocol == Protocol::Tcp)
 }
 
-/// Warns about machines with the same endpoint, where only one of them can be reached. This is not
-/// an error, because one machine may have replaced the other.
+/// Warns about machines that share an endpoint, because only one of them can be reached. This is
+/// not an error, because one machine may have replaced the other.
 fn warn_of_duplicate_endpoints(blocks: &[Block<'_>]) {
     for (index, block) in blocks.iter().enumerate() {
         for (at, endpoint) in &block.endpoints {

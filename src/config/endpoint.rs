@@ -1,4 +1,5 @@
-//! `endpoint` in a `[[peer]]` block: where the other machines reach this one.
+//! `endpoint` in a `[[peer]]` block: the underlay address at which other machines reach that
+//! block's machine.
 //!
 //! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the
 //! TCP fallback while UDP is blocked: the machine listens on its port, and the others connect to

@@ -143,7 +143,7 @@ impl<'a> Report<'a> {
         self.lines(self.warnings.take())
     }
 
-    /// Returns the first messages in file order, each with its position.
+    /// Returns up to [`SHOWN_MAX`] messages in file order, each prefixed with its position.
     fn lines(&self, mut messages: Messages) -> Vec<String> {
         messages.sort_by_key(|(at, _)| at.unwrap_or(usize::MAX));
         messages

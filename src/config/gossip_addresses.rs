@@ -55,7 +55,8 @@ impl Config {
         1 + members.count()
     }
 
-    /// Returns the first address of the family that the members use, or else the first address.
+    /// Picks a machine's gossip address: the first in the members' address family, or else its
+    /// first address.
     fn gossip_address(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
         // Determine the family only if there is a choice. That scans all peers, and this function
         // runs for each peer in each poll.
@@ -66,8 +67,8 @@ impl Config {
 
     /// Returns true if the members use IPv4.
     ///
-    /// They use the family that all of them have. If that is both or neither, the first address in
-    /// the file decides.
+    /// They use the address family that every member has. If both families qualify, or neither
+    /// does, the first address in the file decides.
     fn prefers_ipv4(&self) -> bool {
         let peers = self.peers.iter().map(|peer| (peer.has_alertmanager, host_addresses(peer)));
         let mut machines: Vec<_> = peers.collect();

@@ -1,4 +1,4 @@
-//! Says where the key files are, without opening them.
+//! Locates the key files, without opening them.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,8 @@ pub(crate) fn key_paths(
     credentials(file, environment).chain([original(file, configuration, environment)]).collect()
 }
 
-/// Returns the file that systemd copies for the service, or else the one next to the configuration.
+/// Returns the source file of the service's credential, or else the key file next to the
+/// configuration.
 pub(super) fn original(file: &Path, configuration: &Path, environment: &Environment) -> PathBuf {
     let source = environment.service.as_ref().and_then(|service| service.source(file));
     configuration.with_file_name(source.unwrap_or(file))

@@ -35,9 +35,9 @@ const CREATE_KEY_HINT: &str =
 /// The hints for a key file that cannot be used.
 #[derive(Clone, Copy)]
 struct Hints<'a> {
-    /// If it does not exist, or has no key.
+    /// The hint if the file does not exist, or contains no valid key.
     missing: &'a str,
-    /// If its permissions keep hushwire out.
+    /// The hint if hushwire lacks permission to read the file.
     unreadable: Option<&'a str>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn load(
     parse(&parser::read(path)?, path, environment, deployment)
 }
 
-/// Reads a configuration from its text, as [`load`] does, and its key files.
+/// Like [`load`], but takes the text of the configuration file.
 ///
 /// # Errors
 /// All errors of the text and the key files.
@@ -75,8 +75,8 @@ pub(crate) fn parse(
     report.result(read)
 }
 
-/// Reads the keys, and narrows the configuration to the machine that has them. Returns `None` only
-/// after an error.
+/// Reads the keys, and narrows the configuration to this machine. Returns `None` only after an
+/// error.
 fn for_this_machine(
     parsed: Parsed<'_>,
     report: &Report<'_>,
@@ -111,7 +111,7 @@ fn for_this_machine(
 
 /// Reads all keys, and finds the block of this machine by its private key.
 ///
-/// Reports each key that cannot be read. Returns `None` if the private key is among them.
+/// Reports each key that cannot be read. Returns `None` if the private key cannot be read.
 fn read_keys(
     Parsed { interface, key_files, blocks, .. }: &Parsed<'_>,
     configuration: &Path,
@@ -132,8 +132,8 @@ fn read_keys(
     let common =
         read_preshared(key_files.preshared.as_ref(), interface, configuration, environment, hints);
 
-    // Without the private key, stop before reading the blocks' preshared keys. We could not skip
-    // our own block, whose key file exists only on the peers.
+    // Without the private key, stop before reading the blocks' preshared keys. We need the private
+    // key to recognize and skip our own block, whose key file exists only on the peers.
     let private = private?;
     refuse_leaked_private_key(&private, blocks);
     let public_key = private.public_key();
@@ -177,7 +177,7 @@ fn read_preshared(
     }))
 }
 
-/// Reports a block that has our private key in the place of a public one.
+/// Reports a block that lists our private key as its `public_key`.
 fn refuse_leaked_private_key(private: &PrivateKey, blocks: &[Block<'_>]) {
     for block in blocks {
         if block.public_keys.iter().any(|(_, key)| key.as_bytes() == private.as_bytes()) {
@@ -260,7 +260,8 @@ fn load_key<K: FromStr<Err = KeyError>>(
     if let Some(service) = &environment.service
         && service.has_in_store(file, configuration)
     {
-        // The store decides the file's mode, and the service accepts any.
+        // Skip the mode check: the secret store sets the file's mode, and the service accepts any
+        // mode.
         let missing = service.explain_missing(file).filter(|_| !path.exists());
         return missing.map_or_else(|| read_file(&path, hints), Err);
     }

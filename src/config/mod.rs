@@ -14,7 +14,7 @@
 //! - `network` suggests the overlay's subnet, `gossip_addresses` finds the addresses of the
 //!   Alertmanagers
 //! - `values` parses single values
-//! - `strict` parses whose gossip is confined to the tunnel
+//! - `strict` parses the setting that confines gossip to the tunnel
 //! - `revoked` finds the keys that were removed from a file, even if the file is invalid
 //! - `service` finds files that the systemd service cannot read
 //! - `site` reads which Kubernetes site a pod belongs to

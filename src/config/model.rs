@@ -40,8 +40,8 @@ pub(crate) struct Config {
     pub(crate) docker_socket: PathBuf,
     /// The TCP address on which metrics are served; `None` disables them.
     pub(crate) metrics: Option<SocketAddr>,
-    /// Values that may not have the effect that the operator expects, each with its position in the
-    /// file.
+    /// Warnings about values that may not work as the operator expects, each with its position in
+    /// the file.
     pub(crate) warnings: Vec<String>,
     /// The hash of the values in the file, which is the same for any layout.
     pub(crate) settings_hash: u64,
@@ -98,7 +98,7 @@ impl Config {
         self.clone().for_block(self.peers.iter().position(is_own))
     }
 
-    /// Describes the conflict if another interface has an address in the overlay.
+    /// Returns an error message if an address of another interface overlaps with the overlay.
     pub(crate) fn overlap(&self, address: IpAddr, interface: &str) -> Option<String> {
         let own = self.interface.address.iter().map(|own| IpNet::from(own.addr()));
         let all = own.chain(self.peers.iter().flat_map(|peer| peer.allowed_ips.iter().copied()));
@@ -109,7 +109,7 @@ impl Config {
         ))
     }
 
-    /// Returns true if the file has the name that commands use without `--config`.
+    /// Returns true if the file has the default name, which commands use without `--config`.
     pub(crate) fn has_default_name(&self) -> bool {
         self.path.file_name().is_some_and(|name| name == "hushwire.toml")
     }
@@ -180,9 +180,9 @@ pub(crate) struct KeyFiles {
 /// The secrets of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Keys {
-    /// Our own key.
+    /// Our private key.
     pub(crate) private: PrivateKey,
-    /// The key shared with each peer of the configuration, in the same order.
+    /// The preshared key of each peer, in the order of [`Config::peers`].
     pub(crate) preshared: Vec<Option<PresharedKey>>,
     /// The second preshared key of each peer that has two, during a rotation. `None` stands for no
     /// preshared key.
@@ -200,7 +200,7 @@ pub struct Interface {
     pub machine: Option<String>,
     /// False if our own `[[peer]]` block says that this machine has no Alertmanager.
     pub has_alertmanager: bool,
-    /// The first key in our own `[[peer]]` block, by which other machines know this one.
+    /// The first key in our own `[[peer]]` block, by which peers identify this machine.
     pub public_key: Option<PublicKey>,
     /// True if our own `[[peer]]` block has two keys.
     pub is_key_changing: bool,
@@ -223,7 +223,8 @@ pub struct Interface {
 }
 
 impl Interface {
-    /// Returns true if no peer can initiate, because our own `[[peer]]` block has no endpoint.
+    /// Returns true if no peer can initiate a handshake, because our own `[[peer]]` block has no
+    /// endpoint.
     pub fn is_unreachable(&self) -> bool {
         !self.has_endpoint && self.tcp_ports.is_empty()
     }

@@ -42,7 +42,7 @@ pub enum Selector {
     Label(String),
 }
 
-/// Returns true if a socket is podman's, by its path.
+/// Returns true if the path of a socket suggests that it belongs to podman.
 pub(crate) fn is_podman(socket: &Path) -> bool {
     socket.to_string_lossy().contains("podman")
 }

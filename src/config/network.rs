@@ -1,7 +1,7 @@
 //! The subnet of all overlay addresses: `network` in `[filter]`.
 //!
-//! If the file has no `network`, hushwire suggests a subnet. It never suggests one that contains an
-//! endpoint, or an address of another interface.
+//! If the file has no `network`, hushwire suggests a subnet. It never suggests a subnet that
+//! contains an endpoint, or an address of another interface.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -47,8 +47,8 @@ pub fn line(networks: &[IpNet]) -> String {
 impl Config {
     /// Returns advice for a file without `network`: a sentence, then the lines to add.
     ///
-    /// `others` are the addresses of other interfaces. Returns `None` if the subnet contains a
-    /// foreign address.
+    /// `others` are the addresses of other interfaces. Returns `None` if the file has `network`, or
+    /// if each candidate subnet contains a foreign address.
     pub(crate) fn proposal(&self, others: &[IpAddr]) -> Option<String> {
         let endpoints = self.peers.iter().flat_map(|peer| &peer.endpoints);
         let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));

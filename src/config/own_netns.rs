@@ -19,7 +19,7 @@ impl Netns {
         config.with_extension("netns")
     }
 
-    /// Returns true unless `NAME.netns` is missing or has only comments.
+    /// Returns true if `NAME.netns` exists and contains more than comments, or is unreadable.
     pub(crate) fn is_named_beside(config: &Path) -> bool {
         !append("", config).is_ok_and(|text| text.is_empty())
     }

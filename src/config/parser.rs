@@ -39,8 +39,8 @@ const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 
 /// Reads the text of a configuration file, and appends this machine's own `netns`.
 ///
-/// If the file is a restored last good copy, the changes that hushwire made when saving it are
-/// undone.
+/// If the operator has restored the file from the last good copy, this undoes the edits that
+/// hushwire made to that copy: the hidden `strict` and the appended `netns`.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -82,7 +82,7 @@ fn read_text(path: &Path) -> Result<String, ValueError> {
 /// selects one.
 ///
 /// # Errors
-/// All errors, except those of keys.
+/// All errors of the configuration. Key files are not checked.
 pub(crate) fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
     let shared = text::plain(text);
     let report = Report::new(path, &shared);

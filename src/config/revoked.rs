@@ -1,8 +1,8 @@
 //! Finds the public keys that the operator has removed from a configuration file, even if that file
 //! is invalid.
 //!
-//! A start with an invalid file uses the last good configuration. A machine removed since must not
-//! regain access.
+//! If the file is invalid at startup, hushwire falls back to the last good configuration. That must
+//! not restore access for a machine that has since been removed.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +19,8 @@ const UNPADDED_KEY_LEN: usize = 43;
 impl Config {
     /// Returns the public keys that are missing from the text of a newer file.
     ///
-    /// The configuration must be the one for all machines. A text without any key revokes nothing,
-    /// because an editor can leave an empty file when the disk is full.
+    /// `self` must be the configuration for all machines, not narrowed to one. A text without any
+    /// key revokes nothing, because an editor can leave an empty file when the disk is full.
     pub(crate) fn keys_missing_in(&self, text: &str) -> Revoked {
         let present = keys(text);
         if present.is_empty() {
@@ -32,7 +32,7 @@ impl Config {
         all.filter(|key| !present.contains(key)).collect()
     }
 
-    /// Removes public keys, and the peers left without one, along with their preshared keys.
+    /// Removes the revoked public keys. A peer with no key left is removed with its preshared key.
     pub(crate) fn revoke(&mut self, revoked: &Revoked, keys: Option<&mut Keys>) {
         let mut stays = Vec::new();
         for peer in &mut self.peers {

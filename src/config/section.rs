@@ -26,7 +26,7 @@ pub(super) struct Section<'a> {
     /// The location for error messages, such as `in [interface]`.
     name: String,
     table: Option<&'a DeTable<'a>>,
-    /// The position of the header.
+    /// The byte offset of the section header in the file.
     at: Option<usize>,
     /// The keys that were read.
     known: Vec<&'static str>,
@@ -113,7 +113,7 @@ impl<'a> Section<'a> {
         self.report(key, read(value))
     }
 
-    /// Returns the value of a key, or else reports its error.
+    /// Returns the value in `result`, or reports its error for `key` and returns `None`.
     pub(super) fn report<T>(&self, key: &str, result: Result<T, ValueError>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
@@ -133,7 +133,7 @@ impl<'a> Section<'a> {
         self.read(key, |value| string(value, read))
     }
 
-    /// Reads a list of strings. Returns the valid ones with their positions; `None` if all are
+    /// Reads a list of strings. Returns the valid values with their byte offsets; `None` if all are
     /// invalid.
     ///
     /// A single string needs no brackets, and commas may separate values within a string.
@@ -181,12 +181,12 @@ impl<'a> Section<'a> {
         self.report.warn(self.offset(key).or(self.at), format_args!("{key}: {warning}"));
     }
 
-    /// Warns about a position within the value of a key.
+    /// Reports a warning at a byte offset within the value of a key.
     pub(super) fn warn_at(&self, at: usize, key: &str, warning: ValueError) {
         self.report.warn(Some(at), format_args!("{key}: {warning}"));
     }
 
-    /// Reports an error at a position within the value of a key.
+    /// Reports an error at a byte offset within the value of a key.
     pub(super) fn error_at(&self, at: usize, key: &str, error: ValueError) {
         self.report.add(Some(at), format_args!("{}: {error}", printable(key)));
     }
@@ -213,7 +213,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Returns the position of a key's value.
+    /// Returns the byte offset of a key's value in the file.
     pub(super) fn offset(&self, key: &str) -> Option<usize> {
         Some(self.table?.get(key)?.span().start)
     }

@@ -1,7 +1,6 @@
 //! Checks that the systemd service can read its configuration and keys, for `hushwire check`.
 //!
-//! `check` runs as root, which can read all files. The service may run as its own user, which
-//! cannot.
+//! `check` runs as root, which can read all files. The service may run as an unprivileged user.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -53,13 +52,14 @@ impl ServiceUser {
 
     /// Returns the running service's copy of a key, if the unit names no plaintext file for it.
     pub(super) fn runtime_credential(&self, file: &Path) -> Option<PathBuf> {
-        // Go through the root of PID 1, because the unit's sandbox hides them from `ExecReload=`.
+        // Use the root directory of PID 1, because the unit's sandbox hides the credentials from
+        // `ExecReload=`.
         let copies = PathBuf::from(format!("/proc/1/root/run/credentials/{}.service", self.name));
         self.source(file)?.is_relative().then(|| copies.join(file))
     }
 
-    /// Returns true if the unit takes a key from a secret store, and not from next to the
-    /// configuration.
+    /// Returns true if the unit loads a key from a secret store instead of the configuration's
+    /// directory.
     pub(crate) fn has_in_store(&self, file: &Path, configuration: &Path) -> bool {
         let usual = std::path::absolute(configuration.with_file_name(file)).unwrap_or_default();
         self.source(file).is_some_and(|source| source != usual)

@@ -1,13 +1,14 @@
 //! Hashes the settings of a file, so that machines can compare them whatever the file's layout.
 //!
-//! Different versions compare this hash. So it covers only what the file says, without our
-//! defaults, and its algorithm must never change.
+//! Machines with different hushwire versions compare this hash. So it covers only what the file
+//! says, without our defaults, and its algorithm must never change.
 
 use toml::de::{DeTable, DeValue};
 
 use super::text::{self, plain_value};
 
-/// The lists whose order has no effect. In the others, such as endpoints, the first is preferred.
+/// The lists whose order has no effect. In other lists, such as endpoints, the first entry is
+/// preferred.
 const UNORDERED: [&str; 4] = ["allow", "network", "peer", "strict"];
 
 /// Returns the hash of a valid document.
@@ -32,8 +33,8 @@ fn table(section: &DeTable<'_>) -> String {
     format!("{{{}}}", entries.join(","))
 }
 
-/// Returns a value as a list. Like the parser, this takes a single value for a list of one, a text
-/// with commas for a list, and a quoted number or boolean for an unquoted one.
+/// Returns a value as a list. Like the parser, this treats a single value as a one-element list,
+/// splits a string at commas, and ignores quotes around a number or boolean.
 fn values(value: &DeValue<'_>) -> Vec<String> {
     match value {
         DeValue::Array(list) => list.iter().flat_map(|item| values(item.get_ref())).collect(),
@@ -51,7 +52,7 @@ fn values(value: &DeValue<'_>) -> Vec<String> {
     }
 }
 
-/// Returns a quoted boolean or hexadecimal number as [`values`] spells the unquoted one.
+/// Normalizes a quoted boolean or hexadecimal number to the form that [`values`] gives it unquoted.
 fn scalar(text: String) -> String {
     let number = text.strip_prefix("0x").and_then(|digits| i64::from_str_radix(digits, 16).ok());
     let boolean = text.to_lowercase().parse::<bool>().ok();

@@ -79,8 +79,8 @@ impl Site {
         ))
     }
 
-    /// Makes the Service of each replica in this site its first endpoint, because the configured
-    /// endpoints may lead through a node that is gone.
+    /// Prepends the Kubernetes Service to the endpoints of each replica in this site. The
+    /// configured endpoints may route through a node that is gone.
     pub(crate) fn add_services(&self, config: &mut Config) {
         let Some(prefix) = &self.service_prefix else { return };
         for peer in &mut config.peers {

@@ -1,8 +1,8 @@
-//! `strict` in `[filter]`: whose gossip must stay in the tunnel.
+//! `strict` in `[filter]`: the users whose gossip is confined to the tunnel.
 //!
-//! Version 0.3 rejects this key. So that it can still start after a rollback, the last good
-//! configuration is stored with the key behind a special comment mark, which later versions remove
-//! when they read any file.
+//! Version 0.3 rejects this key. The last good configuration is therefore stored with the key
+//! commented out by a special prefix, so that 0.3 can still start after a rollback. Later versions
+//! strip that prefix from any file they read.
 
 use std::ops::RangeInclusive;
 

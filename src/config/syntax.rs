@@ -1,7 +1,6 @@
 //! Parses TOML, and explains the first error.
 //!
-//! The parser's messages are in TOML's terms. Each of the mistakes that operators commonly make has
-//! its own hint.
+//! The parser's messages use TOML jargon, so each common mistake gets a hint in plain words.
 
 use toml::de::{DeTable, Error};
 
@@ -150,7 +149,8 @@ fn begins_with_prompt(line: &str) -> bool {
         return line.starts_with('➜');
     };
 
-    // Anything else before the sign may be a setting or a section, followed by a comment.
+    // The text before the sign must look like a prompt. Otherwise the line may be a setting or a
+    // section header, followed by a comment.
     let prompt = &line[..at];
     let is_one_word = !prompt.contains(char::is_whitespace) && !prompt.starts_with(['[', ']']);
     let is_comment = ["#", ">"].contains(&sign)
@@ -164,7 +164,7 @@ fn is_filter_header(line: &str) -> bool {
     line.split_whitespace().collect::<String>().starts_with("[filter]")
 }
 
-/// Returns true if the text begins with a value of several numbers.
+/// Returns true if the text begins with numbers separated only by whitespace.
 fn starts_with_several_numbers(text: &str) -> bool {
     let value = text.split([',', ']', '#', '\n']).next().unwrap_or_default();
     let mut numbers = value.split_whitespace();

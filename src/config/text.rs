@@ -27,7 +27,8 @@ pub(super) fn decode(bytes: &[u8]) -> String {
     String::from_utf16_lossy(&units.iter().copied().map(unit).collect::<Vec<_>>())
 }
 
-/// Begins the comment with this machine's own `netns`, which follows the text of the shared file.
+/// The prefix of the comment that carries this machine's own `netns`. The comment is appended to
+/// the text of the shared file.
 pub(super) const OWN_NETNS: &str = "\n#: netns of this machine: ";
 
 /// Returns the part of a configuration that is the same on all machines.

@@ -23,7 +23,7 @@ const RESEND_MAX: Duration = Duration::from_secs(600);
 /// The maximum length of a DNS name (RFC 1035). Cloud inventories have names this long.
 const MACHINE_NAME_MAX: usize = 253;
 
-/// Packets that may pass through the overlay.
+/// A filter rule, which allows some packets through the overlay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// Everything.
@@ -109,8 +109,8 @@ pub fn overlay_address(text: &str) -> Result<IpNet, ValueError> {
 /// `fd00:99::/64`.
 ///
 /// # Errors
-/// The value is not a usable unicast address or subnet, or it could mean either, as `10.99.0.2/24`
-/// does.
+/// The value is not a usable unicast address or subnet, or it is ambiguous between the two, as
+/// `10.99.0.2/24` is.
 pub fn allowed_ip(text: &str) -> Result<IpNet, ValueError> {
     let allowed = "an address of one machine, such as \"10.99.0.2/32\" or \"fd00::2\", or a network behind it";
     let net = prefix(text).map_err(|_| invalid("overlay address", text, allowed))?;
