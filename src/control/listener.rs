@@ -1,7 +1,8 @@
 //! Accepts the clients of all servers: the control socket, Prometheus, Docker, and peers that
 //! connect by TCP.
 //!
-//! Each client has a task of its own, so that none delays another, and their number is limited.
+//! Each client runs in its own task, so that a slow client delays no other. The number of clients
+//! is limited.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -19,10 +20,10 @@ use tokio::time::sleep;
 /// Maximum concurrent clients of one server.
 const CLIENT_LIMIT: usize = 64;
 
-/// Serves each accepted client in a task of its own. Once `closed` is ready, it accepts no more,
-/// and returns when the last one is done.
+/// Serves each accepted client in a task of its own. Once `closed` completes, this stops accepting,
+/// and returns when the last client is done.
 ///
-/// When there are 64 clients, a new one replaces the oldest.
+/// At the limit of 64 clients, a new client evicts the oldest.
 pub async fn serve<C, F: Future<Output = ()> + Send + 'static>(
     accept: impl Fn(&mut Context<'_>) -> Poll<io::Result<C>>,
     closed: impl Future<Output = ()>,

@@ -5,7 +5,7 @@
 //! - `/-/ready`: 200, or 503 with the reason why the overlay is not attached
 //!
 //! It must expose no secret, because it has no authentication. It must not delay packets either, so
-//! the number of clients, their time and the request size are limited.
+//! it limits the number of clients, the duration of a connection and the request size.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)

@@ -1,4 +1,4 @@
-//! The changes of a `set=1` request, how they are applied to a device, and their text.
+//! The changes in a `set=1` request: applies them to a device, and serializes them.
 
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ pub enum Change {
     PrivateKey(Option<PrivateKey>),
     /// Sets the UDP port. With 0, the kernel chooses one.
     ListenPort(u16),
-    /// Sets the mark of underlay packets (`SO_MARK`), or removes it with 0.
+    /// Sets the firewall mark of datagrams (`SO_MARK`), or removes it with 0.
     Fwmark(u32),
     RemoveAllPeers,
     /// Removes a peer if it exists.

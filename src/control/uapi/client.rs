@@ -72,7 +72,7 @@ impl ClientError {
     }
 }
 
-/// Returns the status of the hushwire that has this interface.
+/// Returns the status of the daemon that owns this interface.
 ///
 /// # Errors
 /// There is no valid reply within 2 s.
@@ -89,8 +89,8 @@ pub fn fetch_status_within(interface: &str, deadline: Duration) -> Result<Status
     call(Path::new(SOCKET_DIRECTORY), interface, "status", deadline.min(STATUS_TIMEOUT))
 }
 
-/// Returns what all machines see of each other. The hushwire that has this interface queries them
-/// through the tunnel, which takes up to half a second.
+/// Returns each machine's view of the cluster. The daemon queries its peers through the tunnel,
+/// which takes up to half a second.
 ///
 /// # Errors
 /// There is no valid reply within 2 s. An earlier version and a bare device refuse the request.
@@ -151,8 +151,7 @@ pub fn fetch_outages(
     call_with(Path::new(SOCKET_DIRECTORY), interface, "outages", &times, STATUS_TIMEOUT)
 }
 
-/// Returns the cluster label that the hushwire of this interface has seen in the gossip of its
-/// Alertmanager.
+/// Returns the cluster label that the daemon has seen in its Alertmanager's gossip.
 pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     let stream = send_get_request(interface).ok()?;
     // Read byte by byte and stop after the label, so that the private key on the next line never
@@ -165,8 +164,8 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
 
-/// Returns the first and the second preshared keys that the hushwire of this interface has, by
-/// peer.
+/// Returns the daemon's preshared keys by peer: a map of the first keys, and a map of the second
+/// keys of a rotation.
 pub(crate) fn fetch_preshared_keys(
     interface: &str,
 ) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {
@@ -199,7 +198,7 @@ fn send_get_request(interface: &str) -> io::Result<TimedStream> {
     Ok(stream)
 }
 
-/// Makes the hushwire that has this interface reload its configuration, and returns the outcome.
+/// Makes the daemon that owns this interface reload its configuration, and returns the outcome.
 ///
 /// # Errors
 /// There is no valid reply within 60 s.
@@ -257,7 +256,7 @@ fn call_with<T: DeserializeOwned>(
         .ok_or(ClientError::NotHushwire(path))
 }
 
-/// Returns true if a reply has its last line.
+/// Returns true if a reply includes its final `errno=` line.
 fn is_complete(lines: &[String]) -> bool {
     lines.iter().any(|line| line.starts_with("errno="))
 }

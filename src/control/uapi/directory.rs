@@ -50,17 +50,18 @@ pub(crate) fn is_served(path: &Path) -> bool {
     match connected {
         // EAGAIN means a full accept queue: a process is listening, although it may hang.
         Ok(()) | Err(Errno::AGAIN) => true,
-        // We may not connect to the socket of the service's user. But that socket has a second hard
-        // link for as long as the service runs.
+        // We lack permission to connect to a socket that the service's user owns. Check its link
+        // count instead: it has a second hard link for as long as the service runs.
         Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|metadata| metadata.nlink() > 1),
         Err(_) => false,
     }
 }
 
-/// Returns true unless a control socket that this user cannot open is known to be absent.
+/// Returns true if a control socket that this user cannot open may exist.
 ///
-/// A closed directory outlives its sockets, and hides whether one exists. But every user may list
-/// the sockets of the network namespace, with the paths to which they were bound.
+/// An inaccessible directory causes a permission error whether or not the socket exists. So this
+/// checks /proc/net/unix, where any user can see the bound paths of the sockets in the network
+/// namespace.
 pub(super) fn may_be_served(path: &Path) -> bool {
     if fs::symlink_metadata(path).is_ok() {
         return true;

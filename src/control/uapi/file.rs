@@ -65,8 +65,8 @@ fn tmpfs_fix(deployment: &Deployment) -> String {
     Advice::MountSocketDirectory.or(deployment, "in a container, add `--tmpfs /var/run`")
 }
 
-/// Returns the fix if this user may not create a file. Even root can be denied, because hushwire
-/// has dropped the capability to bypass file permissions.
+/// Returns the fix for a permission error while creating the socket. Even root can be denied,
+/// because hushwire has dropped the capability to bypass file permissions.
 fn permission_denied_fix(path: &Path, deployment: &Deployment) -> String {
     let directory = path.parent().unwrap_or(path);
     let user = geteuid();
@@ -171,7 +171,7 @@ pub struct SocketFile {
 }
 
 impl SocketFile {
-    /// Takes over an existing file.
+    /// Takes ownership of an existing socket file.
     ///
     /// # Errors
     /// The file does not exist.
@@ -180,7 +180,8 @@ impl SocketFile {
         Ok(Self { path, identity, is_ours: true })
     }
 
-    /// Watches an existing file that belongs to the service manager. It stays when this is dropped.
+    /// Watches an existing file that belongs to the service manager. The file is not removed on
+    /// drop.
     ///
     /// # Errors
     /// The file does not exist.

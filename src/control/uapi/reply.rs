@@ -17,7 +17,7 @@ use crate::health::state::{ClusterState, DaemonState};
 use crate::health::status::Status;
 use crate::tunnel::{KEY_LEN, PeerSnapshot, PresharedKey, PublicKey, Snapshot};
 
-/// The reply to a request, with the typed state for which [`Reply`] has no place.
+/// The reply to a request, including the typed state that the public [`Reply`] cannot carry.
 #[derive(Debug)]
 pub(crate) enum TypedReply {
     Status(Box<DaemonState>),
@@ -57,8 +57,8 @@ impl From<Reply> for TypedReply {
 }
 
 impl TypedReply {
-    /// Returns the reply as two texts: its body, and its trailer of the errno line and an empty
-    /// line.
+    /// Serializes the reply into its body and its trailer. The trailer is the errno line and an
+    /// empty line.
     pub(super) fn into_text(self) -> (Zeroizing<String>, String) {
         let (body, code) = match self {
             Self::Status(state) => json_line("status", &state.with_conflicts(), 0),
@@ -112,11 +112,11 @@ pub fn render_get(
     text
 }
 
-/// The first line of a reply to `get=1` may begin with this, followed by the cluster label in
+/// The prefix of the optional first line of a reply to `get=1`. The cluster label follows in
 /// hexadecimal.
 pub(super) const LABEL_PREFIX: &str = "gossip_label=";
 
-/// Adds the cluster label to a reply to `get=1`, unless it is empty.
+/// Prepends the cluster label to a reply to `get=1`, unless the label is empty.
 pub(crate) fn with_label(text: Zeroizing<String>, label: &[u8]) -> Zeroizing<String> {
     if label.is_empty() {
         return text;

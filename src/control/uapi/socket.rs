@@ -17,9 +17,9 @@ use super::{Errno, Parser, Reply, Request, TypedReply};
 use crate::control::listener;
 use crate::sys::sandbox;
 
-/// Time for a client to send a complete request, counted from its connection or its last reply.
+/// Timeout for a client to send a complete request, counted from the connect or the previous reply.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for a client to read its reply.
+/// Timeout for a client to read its reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum request size, in bytes. 65,280 allowed IPs of each family take at most 7 MB.
 const REQUEST_LIMIT: usize = 64 << 20;
@@ -137,8 +137,8 @@ impl RequestReader {
         }
     }
 
-    /// Reads the next request. Returns `None` if the client has closed the connection after a
-    /// complete one.
+    /// Reads the next request. Returns `None` if the client has closed the connection between
+    /// requests.
     async fn request(&mut self, stream: &mut UnixStream) -> Option<Result<Request, Errno>> {
         loop {
             if let Some(request) = self.parse_lines() {
@@ -165,8 +165,8 @@ impl RequestReader {
         }
     }
 
-    /// Parses complete lines up to the end of a request, and moves the other bytes to the front of
-    /// the buffer.
+    /// Parses complete lines up to the end of a request, and moves the remaining bytes to the front
+    /// of the buffer.
     fn parse_lines(&mut self) -> Option<Result<Request, Errno>> {
         let mut rest = self.buffer.get(..self.filled).unwrap_or_default();
         let mut request = None;

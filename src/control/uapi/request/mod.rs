@@ -1,8 +1,8 @@
 //! Parses the requests of the control socket, line by line.
 //!
 //! A single invalid line fails the entire request with an [`Errno`]. The parser does not keep the
-//! request's text, which may contain secrets and can be very large. Rules and errors are those of
-//! wireguard-go (`device/uapi.go`).
+//! request's text, which may contain secrets and can be very large. Validation and error codes
+//! follow wireguard-go (`device/uapi.go`).
 
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 
@@ -23,7 +23,7 @@ pub enum Request {
     Set(Vec<Change>),
     /// Requests the status that `hushwire status` prints.
     Status,
-    /// Requests the views of all machines.
+    /// Requests each machine's view of the cluster.
     Cluster,
     /// Requests the outages between two Unix times.
     Outages(u64, u64),
@@ -99,7 +99,7 @@ impl Parser {
         Self { zone_index, state: State::Start }
     }
 
-    /// Parses a line without its newline. Returns the request at its end, which is an empty line.
+    /// Parses a line without its newline. Returns the request once an empty line completes it.
     pub fn line(&mut self, line: &[u8]) -> Option<Result<Request, Errno>> {
         if line.is_empty() {
             return Some(self.finish());
@@ -275,7 +275,8 @@ fn number<T: std::str::FromStr>(value: &str) -> Result<T, Errno> {
 
 /// Parses `address:port` or `[address]:port`, and converts an IPv4-mapped address to IPv4.
 ///
-/// The zone of a link-local address may be a number or the name of an interface, which `wg` writes.
+/// The zone of a link-local address may be an interface index or an interface name. `wg` sends the
+/// name.
 fn endpoint(value: &str, zone_index: ZoneIndex) -> Result<SocketAddr, Errno> {
     let address = value.parse().or_else(|_| zoned_endpoint(value, zone_index))?;
     let address = match address {
