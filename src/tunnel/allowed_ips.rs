@@ -21,7 +21,7 @@ pub(super) struct AllowedIps {
 }
 
 impl AllowedIps {
-    /// Gives a prefix to a peer. The previous owner loses it.
+    /// Assigns a prefix to a peer. The previous owner loses it.
     pub(super) fn insert(&mut self, prefix: IpNet, peer: PeerId) {
         let prefix = prefix.trunc();
         let owners = self.owners.entry(Reverse(prefix.prefix_len())).or_default();

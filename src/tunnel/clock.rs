@@ -17,8 +17,8 @@ pub(super) struct Clock(Option<(Instant, SystemTime)>);
 impl Clock {
     /// Returns true if the system clock has jumped ahead.
     ///
-    /// Setting it back does not count, because handshakes need increasing timestamps. Nor does
-    /// returning it to the previous time.
+    /// A step back does not count, because handshakes need increasing timestamps. Nor does a step
+    /// forward that only undoes a step back.
     pub(super) fn was_set_ahead(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (at, latest) = *self.0.get_or_insert((now, wall));
         let expected = latest + now.saturating_duration_since(at);

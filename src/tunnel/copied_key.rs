@@ -1,18 +1,19 @@
-//! Decides which datagrams are signs of a copied private key. health.rs counts the signs.
+//! Decides which datagrams are evidence of a copied private key. health.rs counts the evidence.
 //!
 //! Two machines with one key each have their own session with a peer. That peer sees both sessions
 //! in use, and each of the two machines receives datagrams for the other's session. A slow machine
-//! causes the same for a moment after a handshake, and must never be reported for it.
+//! shows the same pattern briefly after a handshake, and must never be reported as a copy.
 
 use std::time::{Duration, Instant};
 
 /// How long two sessions may alternate after each handshake, because datagrams were reordered.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// Minimum time between two signs that the peer's key was copied. A congested path can deliver an
-/// old session's datagrams for seconds, while another path already carries the new session.
+/// Minimum time between two pieces of evidence that the peer's key was copied. A congested path can
+/// deliver an old session's datagrams for seconds, while another path already carries the new
+/// session.
 const OLDER_SESSION_INTERVAL: Duration = Duration::from_secs(2);
-/// Minimum time between two signs that our key was copied, so that a burst counts only once. It is
-/// short, because a copy diverts our traffic for only 3 s, until our next handshake.
+/// Minimum time between two pieces of evidence that our key was copied, so that a burst counts only
+/// once. It is short, because a copy diverts our traffic for only 3 s, until our next handshake.
 const UNKNOWN_SESSION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How one peer has used its sessions.
@@ -42,7 +43,7 @@ impl CopyDetector {
 
     /// Records transport data in an older session, from another address than the last datagram.
     ///
-    /// Returns true if that is a sign that the peer's key was copied. Only two machines keep
+    /// Returns true if that is evidence that the peer's key was copied. Only two machines keep
     /// alternating between two sessions. A single machine can go back once: if both ends have
     /// initiated at the same time, they may disagree on which session is newer.
     ///
@@ -63,7 +64,7 @@ impl CopyDetector {
 
     /// Records transport data in a session that we do not have.
     ///
-    /// Returns true if that is a sign that our key was copied. Until the peer has used one of our
+    /// Returns true if that is evidence that our key was copied. Until the peer has used one of our
     /// sessions, it may simply be sending in the session from before our reload or restart.
     pub(super) fn unknown_session_used(&mut self, now: Instant) -> bool {
         if !self.has_used_any {
@@ -72,7 +73,8 @@ impl CopyDetector {
         self.record_evidence(now, UNKNOWN_SESSION_INTERVAL)
     }
 
-    /// Records a sign and returns true, unless the previous sign is less than `interval` ago.
+    /// Records evidence of a copied key, at most once per `interval`. Returns true if it was
+    /// recorded.
     fn record_evidence(&mut self, now: Instant, interval: Duration) -> bool {
         let is_due = self.last_evidence.is_none_or(|last| now >= last + interval);
         if is_due {

@@ -1,4 +1,4 @@
-//! The device: routes packets and datagrams to its peers, and holds what they share.
+//! The device: routes packets and datagrams to its peers, and holds their shared state.
 //!
 //! `handle_tun`, `handle_queued`, `handle_udp`, `handle_burst` and `handle_timeout` are the input.
 //! After each, call `poll_transmit`, `poll_packet` and `poll_event` until they return `None`. Call
@@ -191,7 +191,7 @@ impl Device {
     /// Returns true if the packet is one of our own datagrams, which the routing table has sent
     /// back into the tunnel.
     ///
-    /// It would be sealed again and again (kernel: socket.c, `send4`, `ELOOP`).
+    /// Such a packet would be encapsulated in an endless loop (kernel: socket.c, `send4`, `ELOOP`).
     fn is_own_datagram(&self, headers: &Headers) -> bool {
         if headers.protocol != ip::UDP {
             return false;
@@ -224,7 +224,7 @@ impl Device {
     /// Handles UDP datagrams that the kernel has coalesced: all have `size` bytes, but the last may
     /// be shorter.
     ///
-    /// The result is that of [`Device::handle_udp`] for each, with less work.
+    /// This is equivalent to calling [`Device::handle_udp`] for each datagram, but faster.
     pub fn handle_burst(
         &mut self,
         now: Instant,
@@ -417,7 +417,7 @@ impl Device {
         Err(DropReason::UnderLoad)
     }
 
-    /// Records what a dropped datagram suggests about the peer that seems to have sent it.
+    /// Records a dropped datagram as evidence for the health of its apparent sender.
     fn collect_evidence(&mut self, now: Instant, from: Endpoint, bytes: &[u8], reason: DropReason) {
         if reason == DropReason::UnknownIndex {
             // The port must match too, because other machines may share the peer's NAT address.
@@ -494,7 +494,7 @@ impl Device {
 
     /// Recomputes [`Device::next_timeout`] from the timers of all peers.
     ///
-    /// Without this call, it may return the time of a canceled timer, and cause a needless wakeup.
+    /// Otherwise, the timeout may belong to a canceled timer, and cause a needless wakeup.
     pub(crate) fn refresh_timeout(&mut self, now: Instant) {
         self.due = self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
     }
@@ -599,12 +599,13 @@ impl Device {
         self.packets.set_offload(offload);
     }
 
-    /// Sets whether this host has a network. Without one, no peer is blamed for its silence.
+    /// Sets whether this host has a network. While it is offline, a peer's silence is attributed to
+    /// this host.
     pub fn set_online(&mut self, is_online: bool) {
         self.is_online = is_online;
     }
 
-    /// Announces new sockets on a port, or `None` if they were closed. Pending handshakes are
+    /// Sets the port of new UDP sockets; `None` if the sockets were closed. Pending handshakes are
     /// retried at once.
     pub fn set_underlay(&mut self, now: Instant, port: Option<u16>) {
         self.listen_port = port;
@@ -717,7 +718,7 @@ impl Device {
         }
     }
 
-    /// Gives a prefix to a peer. The previous owner loses it.
+    /// Assigns a prefix to a peer. The previous owner loses it.
     pub fn add_allowed_ip(&mut self, key: &PublicKey, prefix: IpNet) {
         if let Some(id) = self.peers.id_of(key) {
             self.allowed_ips.insert(prefix, id);
@@ -738,7 +739,7 @@ impl Device {
         }
     }
 
-    // TCP connections. path.rs decides which datagrams take them.
+    // TCP connections. path.rs decides which datagrams are sent over TCP.
 
     /// Sets the TCP endpoints of a peer, so that rejected handshakes from there are attributed to
     /// it.
@@ -764,7 +765,8 @@ impl Device {
 
     /// Responds to the first datagram on an accepted connection, and returns its peer.
     ///
-    /// Returns `None` if it is not an authentic handshake initiation: close the connection then.
+    /// Returns `None` if the datagram is not an authentic handshake initiation. The caller must
+    /// then close the connection.
     pub fn stream_accepted(
         &mut self,
         now: Instant,
@@ -806,7 +808,7 @@ impl Device {
         Some(self.peers.get(self.peers.id_of(key)?)?.failing(now))
     }
 
-    /// Handles the end of a connection.
+    /// Handles a closed TCP connection.
     pub fn close_stream(&mut self, stream: Stream) {
         while let Some(peer) = self.owner_of(stream).and_then(|id| self.peers.get_mut(id)) {
             peer.connection_closed();
@@ -863,7 +865,7 @@ impl Device {
         }
     }
 
-    /// Runs a method of the queries, and sends the packet that it returns.
+    /// Runs a method of [`Queries`], and sends the packet that it returns.
     fn with_queries(
         &mut self,
         now: Instant,
@@ -945,7 +947,7 @@ impl Device {
     }
 
     /// Tracks a TCP segment to a peer's gossip port, so that a stuck connection attempt can be
-    /// ended.
+    /// aborted.
     fn track_connection(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
         if self.is_between_members(id, headers.source, Step::Syn(headers.destination))
             && let Some(segment) = Segment::of(headers, packet)
@@ -955,7 +957,8 @@ impl Device {
         }
     }
 
-    /// Ends Alertmanager's connection attempts to each unreachable peer whose deadline has passed.
+    /// Aborts Alertmanager's connection attempts to each unreachable peer whose deadline has
+    /// passed.
     fn reset_connections(&mut self, now: Instant) {
         for id in self.peers.ids() {
             let deadline = self.peers.get(id).and_then(|peer| peer.reset_deadline(now));
@@ -973,8 +976,7 @@ impl Device {
 
     /// Handles the start of a state exchange with a member.
     ///
-    /// The full state supersedes the gossip that the member has acknowledged, so that is not
-    /// resent.
+    /// The full state supersedes acknowledged gossip, which therefore need not be resent.
     #[cold]
     fn state_sent(&mut self, id: PeerId, member: SocketAddr) {
         if let Some(peer) = self.peers.get_mut(id) {
@@ -1023,14 +1025,14 @@ impl Device {
         }
     }
 
-    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] of a
-    /// successor.
+    /// Returns the gossip that peers may have missed, for [`Device::restore_gossip`] on the next
+    /// device.
     pub fn pending_gossip(&self, now: Instant) -> Vec<PendingGossip> {
         self.gossip_where(now, |_| true)
     }
 
-    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed some. It
-    /// is empty without an outage.
+    /// Like [`Device::pending_gossip`], but only for peers that are known to have missed gossip.
+    /// Without an outage, the result is empty.
     pub(crate) fn lost_gossip(&self, now: Instant) -> Vec<PendingGossip> {
         self.gossip_where(now, |peer| peer.resend().has_lost(now))
     }
@@ -1068,8 +1070,7 @@ impl Device {
         }
     }
 
-    /// Stops blaming firewalls for lost connections with a peer, because there is no gossip with
-    /// it.
+    /// Disables firewall detection for a peer that does not take part in gossip.
     pub fn ignore_connections(&mut self, key: &PublicKey) {
         if let Some(id) = self.peers.id_of(key) {
             self.probes.ignore(id);
@@ -1109,7 +1110,7 @@ impl Device {
         }
     }
 
-    /// Retransmits the last SYN to each peer whose firewall drops them.
+    /// Retransmits the last SYN to each peer whose firewall drops our SYNs.
     pub fn retransmit_lost_syns(&mut self, now: Instant) {
         self.with_each_peer(now, |peer, cx| {
             if let Some(syn) = cx.probes.lost_syn(now, cx.id, peer.last_heard()) {

@@ -1,5 +1,5 @@
 //! Observes how often the local Alertmanager exchanges its state, which decides whether `resets`
-//! may end its attempts.
+//! may abort its connection attempts.
 //!
 //! memberlist pauses for `--cluster.pushpull-interval` after each periodic exchange. So one short
 //! pause proves a short interval, while a long one proves nothing: an attempt in between may have

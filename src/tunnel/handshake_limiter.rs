@@ -1,10 +1,10 @@
 //! Decides when a handshake message needs a cookie: "under load" in section 5.3 of the paper.
 //!
 //! Responding to a handshake takes some 100 µs for Curve25519, checking its mac1 a microsecond. So
-//! there is a limit for each source (an IPv4 address or an IPv6 /64) and one for all together. A
-//! source that floods exceeds its own limit, and only that source needs cookies. A flood from
-//! forged sources exceeds the common limit; then every source needs a cookie, which only a real
-//! address receives.
+//! there is a limit for each source (an IPv4 address or an IPv6 /64) and a global limit. A source
+//! that floods exceeds its own limit, and only that source needs cookies. A flood from spoofed
+//! sources exceeds the global limit; then every source needs a cookie, which only a real address
+//! receives.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
@@ -93,8 +93,8 @@ impl HandshakeLimiter {
 
     /// Counts a handshake message with a valid cookie.
     ///
-    /// # Errors
-    /// [`DropReason::UnderLoad`] if the source has sent too many of these as well.
+    /// # Errors [`DropReason::UnderLoad`] if the source has also exceeded its limit for messages
+    /// with a cookie.
     pub(super) fn check_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
         let proven = &mut self.slot(source).ok_or(DropReason::UnderLoad)?.proven;
         if proven.take_token(now, &PER_PROVEN_SOURCE) { Ok(()) } else { Err(DropReason::UnderLoad) }

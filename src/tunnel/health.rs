@@ -1,11 +1,12 @@
-//! Whether packets pass between this machine and a peer, and if not, why.
+//! The health of a peer: whether packets pass in both directions, and if not, why.
 //!
 //! A device with gossip sends a keepalive to each peer every second. After [`SILENCE_TIMEOUT`]
 //! without a datagram, it starts a handshake, which any WireGuard answers. If three initiations go
 //! unanswered, the peer is down. A peer to which there is no path, for example because its only TCP
 //! connection has ended, is down after [`NO_PATH_TIMEOUT`].
 //!
-//! This file only collects evidence. The table in [`crate::cause`] ranks and words the causes.
+//! This file only collects evidence. The table in [`crate::cause`] ranks the causes and has their
+//! messages.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -113,14 +114,14 @@ troubles! {
     FirewallOut = EgressFirewall, Observer;
     /// A firewall on this machine drops packets that have come out of the tunnel.
     FirewallIn = IngressFirewall, Observer;
-    /// Connections to the peer get no response. Only the peer can tell its firewall from packet
-    /// loss.
+    /// Connections to the peer get no response. Only the peer can distinguish its firewall from
+    /// packet loss.
     FirewallThere = ConnectionsUnanswered, Peer;
 }
 
 impl Trouble {
-    /// Returns true if a firewall on one of the machines keeps gossip from the tunnel or from
-    /// Alertmanager.
+    /// Returns true if a firewall on one of the machines drops gossip between Alertmanager and the
+    /// tunnel.
     pub fn is_host_firewall(self) -> bool {
         matches!(self, Self::FirewallOut | Self::FirewallIn | Self::FirewallThere)
     }
@@ -230,7 +231,7 @@ impl Evidence {
 
     /// Returns the health of the peer. `heard` is the time of its last datagram in a session,
     /// `unanswered` the number of our initiations since its last response, and `lacks_path` is true
-    /// if initiations have nowhere to go.
+    /// if there is no path to send initiations on.
     pub(super) fn health(
         &self,
         now: Instant,

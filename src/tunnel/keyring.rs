@@ -79,7 +79,7 @@ impl Keyring {
         self.standby = Some(Slot::new(key));
     }
 
-    /// Replaces all sessions. `allocate` returns an unused upper part for receiver indices.
+    /// Replaces all sessions. `allocate` returns unused upper 24 bits for receiver indices.
     ///
     /// There are no sessions without a private key, or for a public key of low order (kernel:
     /// noise.c, `wg_noise_precompute_static_static`).
@@ -130,12 +130,13 @@ impl Keyring {
         self.mismatch = None;
     }
 
-    /// Records a handshake response that the active preshared key cannot open.
+    /// Records a handshake response that fails to authenticate under the active preshared key.
     pub(super) fn note_mismatch(&mut self) {
         self.mismatch = Some(self.active.is_second);
     }
 
-    /// Returns true if the last response says that the peer does not have the active preshared key.
+    /// Returns true if the last response showed that the peer does not have the active preshared
+    /// key.
     pub(super) fn is_mismatched(&self) -> bool {
         self.mismatch == Some(self.active.is_second)
     }

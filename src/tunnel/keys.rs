@@ -1,8 +1,8 @@
 //! WireGuard keys, and their two text forms.
 //!
-//! Files and people use base64, the control socket lower-case hexadecimal. Secret keys print as
-//! `(hidden)`, compare in constant time, and are kept in locked memory that is wiped with the last
-//! clone. Decoding does not branch on the bytes of a key.
+//! Files and the command line use base64, and the control socket uses lower-case hexadecimal.
+//! Secret keys print as `(hidden)`, compare in constant time, and are kept in locked memory that is
+//! wiped with the last clone. Decoding does not branch on the bytes of a key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -138,8 +138,8 @@ impl PrivateKey {
         public_key
     }
 
-    /// Must not be inlined, so that its copies are in the part of the stack that [`wipe_stack`]
-    /// overwrites.
+    /// Must not be inlined, so that its copies of the secret are in the part of the stack that
+    /// [`wipe_stack`] overwrites.
     #[inline(never)]
     fn derive(&self) -> PublicKey {
         let secret = StaticSecret::from(*self.as_bytes());

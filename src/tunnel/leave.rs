@@ -2,8 +2,8 @@
 //! it.
 //!
 //! The message needs the member's name and incarnation number, which we read from its outgoing
-//! gossip. Only one process can have the gossip port. So a name at this machine's address is dead
-//! if the port is closed, or if a new process with another name, a *successor*, has the port. We
+//! gossip. Only one process can bind the gossip port. So a name at this machine's address is dead
+//! if the port is closed, or if a new process with another name, a *successor*, has bound it. We
 //! never send a leave for any other name, and never change gossip.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -45,7 +45,7 @@ type Names = BTreeMap<Vec<u8>, u32>;
 /// A packet from the TUN.
 type Packet = (VnetHeader, Headers, Vec<u8>);
 
-/// What to do with a TCP segment.
+/// The decision on an outgoing TCP segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SegmentVerdict {
     Pass,
@@ -209,7 +209,8 @@ impl LocalMember {
         self.connections.remove(index).map(|(_, opened)| (data, opened))
     }
 
-    /// Updates the names at our address from the first `nodes` of a list that has `total` of them.
+    /// Updates the names at our address from a member list. `nodes` holds the first of its `total`
+    /// entries.
     fn update_names(&mut self, now: Instant, own: SocketAddr, total: u64, nodes: Vec<Node>) {
         let mut awaits_successor = self.closed_since.is_some();
         for node in nodes {
@@ -234,7 +235,7 @@ impl LocalMember {
         }
     }
 
-    /// Records the name of the process that now has the gossip port, and prepares a leave for all
+    /// Records the name of the process that now owns the gossip port, and prepares a leave for all
     /// other names at this address.
     fn replace(&mut self, now: Instant, name: &[u8]) {
         self.started();
@@ -255,7 +256,7 @@ impl LocalMember {
     /// The dead names are kept until a new process replaces them, because a peer that is
     /// unreachable now needs the leave when it is back.
     pub(super) fn port_closed(&mut self, observed: Instant) -> bool {
-        // Activity after `observed` may be that of a new process with the same name.
+        // Activity after `observed` may come from a new process with the same name.
         if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
             return false;
         }

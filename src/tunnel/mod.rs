@@ -8,7 +8,7 @@
 //!
 //! - `device`: finds the peer of each packet in `allowed_ips`, and the peer of each WireGuard
 //!   `message` in `peer_table`. Under load, `handshake_limiter` makes it demand cookies
-//! - `peer`: sends and receives handshakes and transport data, when `timers` says so
+//! - `peer`: sends and receives handshakes and transport data, on the schedule in `timers`
 //! - `keyring`, `sessions`, `session`: a peer's `keys`, and the sessions that are derived from them
 //!
 //! The modules that add to WireGuard. They only decide or build packets, and the device sends them:
@@ -18,11 +18,11 @@
 //!   handover to the next worker
 //! - `resets`: aborts Alertmanager's connection attempts to an unreachable peer, which would delay
 //!   its start or its other gossip. `exchanges` observes whether a state exchange would soon repair
-//!   the message that is lost with such an attempt
+//!   the message that an aborted attempt loses
 //! - `leave`: tells the peers that the local Alertmanager has gone
 //! - `query`: requests between peers, for `status` and `doctor`
 //! - `probe`, `health`: evidence of host firewalls, and of why a peer is down
-//! - `copied_key`: tells two machines with the same key from one slow machine
+//! - `copied_key`: distinguishes two machines that share a key from one slow machine
 //!
 //! Terms in these modules:
 //!
@@ -30,8 +30,8 @@
 //!   to encrypt it, and to *open* it is to decrypt it.
 //! - A *peer* is another machine's end of the tunnel, and a *member* is an Alertmanager.
 //! - A peer is *heard* when its transport data or handshake response arrives and authenticates.
-//! - A *device with gossip* is that of `hushwire up`. A *bare device* is that of `hushwire NAME`: a
-//!   plain WireGuard that knows nothing of Alertmanager.
+//! - `hushwire up` runs a *device with gossip*. `hushwire NAME` runs a *bare device*: plain
+//!   WireGuard, which knows nothing of Alertmanager.
 //! - Section numbers refer to the WireGuard paper, and "kernel" to Linux's drivers/net/wireguard.
 #![cfg_attr(
     not(test),

@@ -97,8 +97,8 @@ impl Outbox {
         self.bursts.get(self.next).is_some_and(|burst| burst.has_gossip)
     }
 
-    /// Returns the oldest datagrams that one system call can send. An empty queue reuses its
-    /// buffer.
+    /// Returns the oldest datagrams that one system call can send. Once the queue is empty, its
+    /// buffer is reused.
     pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
         let Some(burst) = self.bursts.get(self.next) else {
             self.next = 0;

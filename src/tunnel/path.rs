@@ -1,4 +1,4 @@
-//! Path selection: where the next datagram to a peer goes. It sends nothing itself.
+//! Path selection: chooses where the next datagram to a peer goes. Nothing here sends a datagram.
 //!
 //! Datagrams go to the endpoint at which the peer was last heard (roaming). While the peer is
 //! silent, they rotate through all candidates, and the peer responds on the path that works.
@@ -10,7 +10,7 @@
 //!
 //! A TCP connection is a standby, and each direction fails over to it separately. On it, each end
 //! *reports* twice a second whether it receives the other's UDP datagrams. While the peer reports
-//! that it does not, our datagrams take the connection, and keepalives keep probing UDP.
+//! that it does not, we send over TCP, and keepalives keep probing UDP.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -58,10 +58,10 @@ pub struct Candidate {
 pub enum Origin {
     /// The endpoint is written in the configuration, or was set with `wg`.
     Configured,
-    /// The host name at this position of the configured list resolves to it. All addresses of a
-    /// name rank equally.
+    /// The host name at index `entry` of the configured list resolves to this address. All
+    /// addresses of a name rank equally.
     Resolved { entry: usize },
-    /// The peer was heard there, possibly by a previous worker.
+    /// The peer was heard at this address, possibly by a previous worker.
     Learned,
 }
 
@@ -112,7 +112,7 @@ pub(super) struct PathSelector {
     tcp: Fallback,
 }
 
-/// The TCP connection with a peer, and what is known about UDP in each direction.
+/// The TCP connection with a peer, and the state of UDP in each direction.
 #[derive(Debug, Default)]
 struct Fallback {
     /// The connection on which the peer was last heard.
@@ -132,7 +132,7 @@ struct Fallback {
     udp_confirmed: Option<Instant>,
     /// When anything last arrived on the connection.
     last_activity: Option<Instant>,
-    /// True if datagrams took the connection at the last poll.
+    /// True if datagrams were sent over TCP at the last poll.
     was_in_use: bool,
 }
 
@@ -199,7 +199,7 @@ impl PathSelector {
         Some(address.into())
     }
 
-    /// Handles a handshake response, which ends a trial on whichever path it has arrived.
+    /// Handles a handshake response, which ends a trial regardless of the path that it arrived on.
     pub(super) fn end_trial(&mut self, now: Instant) {
         if self.trial.take().is_some() {
             self.pinned_until = Some(now + DRAIN_TIME);
@@ -307,8 +307,8 @@ impl PathSelector {
 
     /// Updates the loss score for a received UDP datagram.
     ///
-    /// `missing` is the number of datagrams that it has skipped, or -1 if it is late and fills a
-    /// gap.
+    /// `missing` is the size of the counter gap before the datagram, or -1 if it is late and fills
+    /// a gap.
     pub(super) fn update_loss_score(&mut self, missing: i64) {
         self.loss = match missing {
             0 => self.loss.saturating_sub(1),
@@ -388,12 +388,12 @@ impl PathSelector {
 
     // State.
 
-    /// Returns true if a datagram has anywhere to go.
+    /// Returns true if there is a UDP endpoint or an active TCP connection to send to.
     pub(super) fn has_destination(&self, now: Instant) -> bool {
         self.current.is_some() || self.active_connection(now).is_some()
     }
 
-    /// Returns true if datagrams take the TCP connection.
+    /// Returns true if datagrams are sent over the TCP connection.
     pub(super) fn uses_tcp(&self, now: Instant) -> bool {
         self.active_connection(now).is_some()
     }
@@ -405,7 +405,7 @@ impl PathSelector {
 
     /// Returns true if a new TCP connection has not delivered the peer's first report yet.
     ///
-    /// Our datagrams take UDP meanwhile, but we do not know whether they arrive.
+    /// We send over UDP meanwhile, but we do not know whether they arrive.
     pub(super) fn awaits_report(&self, now: Instant) -> bool {
         self.tcp.connection.is_some()
             && self.tcp.report.is_none()
@@ -418,8 +418,8 @@ impl PathSelector {
         self.current
     }
 
-    /// Returns the address that `status` shows: the UDP endpoint, or else that of the TCP
-    /// connection.
+    /// Returns the address that `status` shows: the UDP endpoint, or else the remote address of the
+    /// TCP connection.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.current.or(self.tcp.connection).map(|endpoint| endpoint.address)
     }
@@ -466,7 +466,7 @@ impl PathSelector {
         self.tcp.connection
     }
 
-    /// Returns true if this connection is with the peer.
+    /// Returns true if `stream` is the peer's TCP connection.
     pub(super) fn owns(&self, stream: Stream) -> bool {
         self.tcp.connection.is_some_and(|own| own.stream == Some(stream))
     }
@@ -490,7 +490,7 @@ impl PathSelector {
         Tcp { to: is_replaced(self.tcp.udp_confirmed), from: is_replaced(self.tcp.heard_by_udp) }
     }
 
-    /// Returns the TCP connection if datagrams to the peer take it now.
+    /// Returns the TCP connection if it currently carries our datagrams.
     fn active_connection(&self, now: Instant) -> Option<Endpoint> {
         let connection = self.tcp.connection?;
         let uses_udp = match self.tcp.report {

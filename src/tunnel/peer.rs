@@ -70,11 +70,11 @@ pub(super) struct Peer {
     added: Instant,
     /// When the tunnel last came up, after an outage in either direction.
     up_since: Option<Instant>,
-    /// The time from which a missing TCP connection is counted: our last report on a connection, or
-    /// the time at which the tunnel came up, whichever is later.
+    /// Since when there has been no TCP connection: the time of our last report on a connection, or
+    /// when the tunnel came up, whichever is later.
     unconnected_since: Instant,
     round_trip: Option<Duration>,
-    /// The number of the peer's datagrams that gaps in its counters show to be lost or late.
+    /// The number of the peer's datagrams that are lost or late, according to counter gaps.
     missing: i64,
     counters: Counters,
     drops: Drops,
@@ -285,7 +285,7 @@ impl Peer {
             return Ok(opened);
         }
         self.heard_on(cx, &from);
-        // A datagram that later ones have overtaken does not show that its session is still in use.
+        // A reordered datagram does not show that its session is still in use.
         if is_older && missing >= 0 && from.stream.is_none() {
             self.detect_duplicate_key(cx.now, from);
         }
@@ -315,8 +315,8 @@ impl Peer {
         }
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
-            // Some of the peer's datagrams were lost. If ours kept arriving, the peer took them for
-            // acknowledgements. An early handshake makes it resend its recent gossip.
+            // Some of the peer's datagrams were lost. If ours kept arriving, the peer mistook them
+            // for acknowledgements. An early handshake makes it resend its recent gossip.
             self.want_handshake(cx);
         }
         if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
@@ -331,8 +331,8 @@ impl Peer {
         Ok(opened)
     }
 
-    /// Starts a handshake, because the peer reuses counters. Each reuse endangers the contents of
-    /// both datagrams.
+    /// Starts a handshake, because the peer reuses counters. A reused nonce can expose the
+    /// plaintext of both datagrams.
     ///
     /// Anyone can fake that by replaying old datagrams, so the current session stays in use
     /// meanwhile.
@@ -363,8 +363,8 @@ impl Peer {
         }
     }
 
-    /// Counts a delivered packet. Also counts if the datagram's congestion mark was discarded,
-    /// because the packet does not support ECN.
+    /// Counts a delivered packet, and any congestion mark that was discarded because the packet
+    /// does not support ECN.
     pub(super) fn delivered(&mut self, inner: Ecn, outer: Ecn) {
         self.counters.rx_packets += 1;
         if (inner, outer) == (Ecn::NotCapable, Ecn::Congested) {
@@ -454,8 +454,8 @@ impl Peer {
         }
         if is_wanted || self.timers.persistent_keepalive() != 0 {
             // Let the kernel choose a new source address, because the old one may have stopped
-            // working (kernel: timers.c, `wg_expired_retransmit_handshake`). Keep it if only the
-            // trial of another endpoint has failed, which does not count in `attempts`.
+            // working (kernel: timers.c, `wg_expired_retransmit_handshake`). Keep the address if
+            // only the trial of another endpoint has failed; a trial does not count in `attempts`.
             if self.timers.attempts() > 0 {
                 self.path.forget_source();
             }
@@ -483,8 +483,8 @@ impl Peer {
         if self.keys.has_two_public_keys()
             && (self.timers.is_silent(cx.now) || !self.has_session(cx.now))
         {
-            // The peer may have rotated its key, and responds only to the initiation for the right
-            // one.
+            // The peer may have rotated its key, and responds only to an initiation for the key
+            // that it has now.
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
         self.path.attempted();
@@ -608,7 +608,7 @@ impl Peer {
     }
 
     /// Sends a second response, under the other preshared key: an initiation does not show which
-    /// one the peer has.
+    /// key the peer has.
     fn respond_again(&mut self, cx: &mut Context<'_>, from: Endpoint, initiation: &[u8]) {
         let Some(sessions) = self.keys.sessions_mut() else { return };
         if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
@@ -681,7 +681,7 @@ impl Peer {
         self.keys.set_standby(key);
     }
 
-    /// Ends every session and handshake. `allocate` returns an unused upper part for receiver
+    /// Ends every session and handshake. `allocate` returns unused upper 24 bits for receiver
     /// indices.
     pub(super) fn renew_sessions(
         &mut self,
@@ -769,7 +769,7 @@ impl Peer {
 
     /// Sends the next report now if it is almost due, and likewise the keepalive.
     ///
-    /// The caller is awake anyway, so they need no wakeups of their own.
+    /// This coalesces wakeups: the caller is running anyway.
     fn report_early(&mut self, cx: &mut Context<'_>) {
         // Report early only if UDP would still count as working at the regular time. Otherwise, the
         // peer would learn of a failure one report later.
@@ -780,7 +780,7 @@ impl Peer {
         }
     }
 
-    /// Handles the peer's report whether our UDP datagrams arrive.
+    /// Handles the peer's report of whether our UDP datagrams arrive.
     pub(super) fn receive_report(&mut self, cx: &mut Context<'_>, receives_udp: bool) {
         self.path.report_received(cx.now, receives_udp);
         self.check_transport(cx);
@@ -805,7 +805,7 @@ impl Peer {
         }
     }
 
-    /// Handles the end of the TCP connection.
+    /// Handles a closed TCP connection.
     ///
     /// If the connection was in use, recent gossip may have been lost with it, and is resent after
     /// the next handshake.
@@ -830,7 +830,8 @@ impl Peer {
     /// Runs the timers that are due.
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
         self.resend.expire(cx.now);
-        // This also runs for the timers of other peers, so their reports come to share a wakeup.
+        // This also runs when another peer's timer fires, which aligns the reports to all peers on
+        // one wakeup.
         self.report_early(cx);
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
@@ -849,7 +850,7 @@ impl Peer {
                 }
                 Timer::Missing => {
                     self.counters.rx_lost = self.missing.unsigned_abs();
-                    // Where datagrams of the peer were lost, ours probably were, too.
+                    // If the peer's datagrams were lost, ours probably were too.
                     cx.probes.underlay_loss(cx.id);
                     self.resend.mark_lost();
                     self.resend_lost(cx);
@@ -884,7 +885,7 @@ impl Peer {
         self.resets.deadline(|| self.link(now))
     }
 
-    /// Ends the connection attempts that Alertmanager should not wait for.
+    /// Aborts the connection attempts that Alertmanager should not wait for.
     pub(super) fn reset_connections(&mut self, cx: &mut Context<'_>, cluster: &Cluster) {
         let packets = self.resets.poll(cx.now, self.link(cx.now), cluster);
         if !packets.is_empty() {
@@ -941,7 +942,7 @@ impl Peer {
         self.evidence.note(now, trouble);
     }
 
-    /// Handles a datagram from the peer's endpoint whose receiver index is none of ours.
+    /// Handles a datagram from the peer's endpoint that has an unknown receiver index.
     pub(super) fn unknown_session_used(&mut self, now: Instant) {
         // Anyone can forge such a datagram. But a machine with our key also takes over the peer's
         // traffic, so that our own session falls silent.
@@ -967,7 +968,7 @@ impl Peer {
         self.path.connection().is_none().then(|| now - self.unconnected_since)
     }
 
-    /// Returns the transports by which datagrams do not reach the peer, as far as that is known.
+    /// Returns the transports that are known not to reach the peer.
     pub(super) fn failing(&self, now: Instant) -> Failing {
         let udp = self.timers.is_overdue(now) || self.path.tcp_directions(now).to;
         Failing { udp, tcp: self.path.connection().is_none() }

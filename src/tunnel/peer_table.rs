@@ -22,7 +22,7 @@ pub(super) struct PeerTable {
 }
 
 impl PeerTable {
-    /// Returns the peer with this key, which `create` creates if there is none.
+    /// Returns the ID of the peer with this key. If there is none, inserts the result of `create`.
     pub(super) fn get_or_insert(
         &mut self,
         key: PublicKey,

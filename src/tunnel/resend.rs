@@ -39,12 +39,13 @@ const HISTORY_TTL: Duration = Duration::from_secs(10);
 /// Packets kept for one peer: more than a cluster sends in 30 s of gossip at full rate, every
 /// 200 ms.
 const MAX_PACKETS: usize = 512;
-/// How often a packet is resent. The path may fail again just after it has recovered, and so may
-/// its fallback.
+/// Maximum number of resends of one packet. The path may fail again just after it has recovered,
+/// and so may its fallback.
 const MAX_RESENDS: u8 = 3;
 /// Packets that are resent together: a third of what a socket buffer of Linux's default size holds.
 const BATCH_LEN: usize = 32;
-/// The most datagrams that all resends of a full buffer can add to the queue of a TCP connection.
+/// The maximum number of datagrams that all resends of a full buffer can add to the queue of a TCP
+/// connection.
 pub(crate) const MAX_RESENT: usize = MAX_PACKETS * MAX_RESENDS as usize;
 
 /// Settings that say which packets are gossip, and how long they are kept for a resend.
@@ -82,7 +83,7 @@ pub(super) struct Batch {
     pub(super) repeats: Vec<Vec<u8>>,
 }
 
-/// What is known about the pending packets.
+/// The delivery state of the pending packets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     /// The next datagram of the peer acknowledges them.
@@ -140,7 +141,7 @@ impl ResendBuffer {
         self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
     }
 
-    /// Takes a datagram from the peer as the acknowledgement of all pending packets.
+    /// Treats a datagram from the peer as the acknowledgement of all pending packets.
     ///
     /// If the oldest has waited for longer than [`ACK_TIMEOUT`], they all count as lost instead.
     ///
@@ -255,7 +256,7 @@ impl ResendBuffer {
         }
     }
 
-    /// Discards what is too old to resend. Call this about once a second.
+    /// Discards packets that are too old to resend. Call this about once a second.
     pub(super) fn expire(&mut self, now: Instant) {
         // However short `max_age` is, a packet that still waits for its acknowledgement is not
         // lost.
@@ -271,8 +272,8 @@ impl ResendBuffer {
     /// Returns the packets that may not have arrived, each with the time at which Alertmanager sent
     /// it.
     ///
-    /// They include the acknowledged ones of the last seconds: an outage in one direction may not
-    /// have shown yet.
+    /// They include the acknowledged ones of the last seconds: a one-way outage may not have been
+    /// detected yet.
     pub(super) fn recent(&self) -> impl Iterator<Item = (Instant, &[u8])> {
         let mut decompressor = Decompressor::default();
         let history = self

@@ -1,17 +1,17 @@
-//! Ends the local Alertmanager's connection attempts to an unreachable peer, for each of which it
-//! would wait 10 s.
+//! Aborts the local Alertmanager's connection attempts to an unreachable peer. Each attempt would
+//! otherwise block for 10 s.
 //!
 //! - At its start, Alertmanager serves no API until it has tried to join each peer. So the first
-//!   attempt to each peer is ended after a grace period, which runs for all peers at once.
+//!   attempt to each peer is aborted after a grace period, which runs for all peers at once.
 //! - Later, large messages and state exchanges for the other members queue behind a stuck attempt.
-//!   Ending the attempt loses its message until the next state exchange. So we end it only if
+//!   Aborting the attempt loses its message until the next state exchange. So we abort it only if
 //!   exchanges are frequent, and another member is reachable. Otherwise the attempt stays, and
 //!   survives a short outage by retransmission.
 //! - An open connection is never reset. With TLS, all gossip uses one connection, and memberlist
-//!   would not notice a dead member if it failed already when dialing.
+//!   would not notice a dead member if the dial itself failed.
 //!
-//! We end an attempt with ICMP's "host unreachable". A RST would cause "connection refused", which
-//! wrongly suggests that the peer's Alertmanager is stopped.
+//! We abort an attempt with ICMP's "host unreachable". A RST would cause "connection refused",
+//! which wrongly suggests that the peer's Alertmanager is stopped.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -34,11 +34,11 @@ const MARGIN: Duration = Duration::from_millis(80);
 /// datagram.
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
-/// The time without a sign that packets pass, after which a peer is unreachable.
+/// A peer counts as unreachable after this long without evidence that packets pass.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// How far apart the last keepalives of two peers can be if one outage cuts off both.
 const KEEPALIVE_SPREAD: Duration = Duration::from_millis(1500);
-/// Minimum age of a SYN before we end its attempt. Linux ignores an ICMP error that arrives while
+/// Minimum age of a SYN before we abort its attempt. Linux ignores an ICMP error that arrives while
 /// connect(2) still holds the socket's lock.
 const CONNECT_TIME: Duration = Duration::from_millis(5);
 /// Interval of checks for another reachable member, while attempts wait.
@@ -49,7 +49,7 @@ const ATTEMPT_TTL: Duration = Duration::from_secs(10);
 /// retransmitted.
 const MAX_ATTEMPTS: usize = 64;
 
-/// What is known about the tunnel to a peer.
+/// The observed state of the tunnel to a peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     /// When the peer was last heard, or when it was added if it has never been heard.
@@ -73,18 +73,19 @@ pub(super) enum LinkState {
 }
 
 impl Link {
-    /// Returns true if this tunnel works despite an outage of another peer, dated `unreachable`.
+    /// Returns true if this tunnel works, although another peer has been unreachable since
+    /// `unreachable`.
     ///
     /// It is not enough that the tunnel is up. If this host itself is cut off, its peers fall
-    /// silent one after the other, and return in the same way. So this peer must have been heard
-    /// well into the outage, and must have been up for some seconds.
+    /// silent one after the other, and also recover one after the other. So this peer must have
+    /// been heard well into the outage, and must have been up for some seconds.
     fn is_unaffected(&self, now: Instant, unreachable: Instant) -> bool {
         matches!(self.state, LinkState::Up(since) if now >= since + UNREACHABLE_AFTER)
             && self.heard + KEEPALIVE_SPREAD >= unreachable
     }
 }
 
-/// The facts about the rest of the cluster that decide whether attempts to one peer are ended.
+/// The facts about the rest of the cluster that decide whether attempts to one peer are aborted.
 #[derive(Debug)]
 pub(super) struct Cluster {
     /// The tunnels to the other members.
@@ -119,7 +120,7 @@ impl Resets {
     /// Handles the start of Alertmanager.
     pub(super) fn begin_join(&mut self, now: Instant) {
         let is_recent = |at: Instant| now < at + NOTICE_DELAY;
-        // Older attempts are those of the previous process.
+        // Older attempts belong to the previous process.
         self.attempts.retain(|attempt| is_recent(attempt.sent));
         let has_joined = self.attempts.is_empty() && self.responded.is_some_and(is_recent);
         self.join_started = (!has_joined).then_some(now);
@@ -165,7 +166,7 @@ impl Resets {
         outage.into_iter().chain(self.join_deadline(link)).min()
     }
 
-    /// Returns the packets that end attempts now.
+    /// Returns the packets that abort the attempts that are due.
     pub(super) fn poll(&mut self, now: Instant, link: Link, cluster: &Cluster) -> Vec<Vec<u8>> {
         let Cluster { others, exchanges_frequently } = cluster;
         self.attempts.retain(|attempt| now < attempt.sent + ATTEMPT_TTL);
@@ -183,8 +184,8 @@ impl Resets {
             if !must_end {
                 return true;
             }
-            // The ICMP error keeps checks from taking the member for stopped, and passing without
-            // it. A cluster of two needs none: there, they fail whatever the error is.
+            // Without the ICMP error, checks such as `hushwire wait` would assume that the member
+            // is stopped, and pass without it. In a cluster of two, they fail on any error.
             if !others.is_empty() {
                 packets.extend(icmp::host_unreachable(&syn));
             }
@@ -199,7 +200,7 @@ impl Resets {
         packets
     }
 
-    /// Returns when to end the initial join to this peer.
+    /// Returns when to abort the initial join to this peer.
     ///
     /// That is after the grace period, and after a reachable peer could have answered the last SYN.
     fn join_deadline(&self, link: Link) -> Option<Instant> {

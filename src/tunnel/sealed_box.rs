@@ -1,8 +1,8 @@
 //! Encrypts bytes for the owner of a public key, like libsodium's sealed box but with the
 //! primitives of WireGuard.
 //!
-//! A box is an ephemeral public key, followed by the ciphertext. It does not say who has sealed it,
-//! and is never sent to a peer.
+//! A box is an ephemeral public key, followed by the ciphertext. It does not authenticate its
+//! sender, and is never sent to a peer.
 
 use blake2::Blake2s256;
 use blake2::digest::Digest;
@@ -13,13 +13,13 @@ use zeroize::Zeroizing;
 use super::keys::{KEY_LEN, PrivateKey, PublicKey};
 use crate::sys::locked::wipe_stack;
 
-/// Keeps the derived key apart from those of WireGuard's handshake.
+/// Domain separation from the keys that WireGuard's handshake derives.
 const LABEL: &[u8] = b"hushwire sealed box 1";
 /// A constant nonce is safe, because each derived key encrypts only one box.
 const NONCE: [u8; 12] = [0; 12];
 
-/// Returns a box for a recipient; `None` if that is no valid public key. `ephemeral` must be
-/// random, and used only here.
+/// Returns a box for a recipient; `None` if its public key is invalid. `ephemeral` must be random,
+/// and used only here.
 pub(crate) fn seal(ephemeral: &PrivateKey, recipient: &PublicKey, text: &[u8]) -> Option<Vec<u8>> {
     let sender = ephemeral.public_key();
     let mut sealed = text.to_vec();

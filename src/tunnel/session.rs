@@ -1,4 +1,4 @@
-//! One session with a peer, and what arrives in it: plain data without keys.
+//! The metadata of one session, and of the datagrams received in it. This file holds no keys.
 //!
 //! sessions.rs has the sessions of a peer, and seals and opens packets with them.
 
@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use super::timers::{REJECT_AFTER_TIME, REKEY_AFTER_TIME};
 
-/// Consecutive refused datagrams that indicate a desynchronized peer. Anyone can replay a single
-/// one.
+/// The number of consecutive rejected datagrams that indicates a desynchronized peer. A single
+/// datagram proves nothing, because anyone can replay it.
 const DESYNC_THRESHOLD: u32 = 3;
 
-/// One session: its local index, its age, its role.
+/// The local index and age of a session, and our role in its handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) index: u32,
@@ -37,7 +37,7 @@ impl Session {
         now.saturating_duration_since(self.at)
     }
 
-    /// Records the counter of a datagram, and returns how many datagrams it has skipped.
+    /// Records the counter of a datagram, and returns the size of the gap before it.
     ///
     /// Returns -1 for a late datagram, which fills an earlier gap.
     pub(super) fn count(&mut self, counter: u64) -> i64 {
@@ -64,25 +64,24 @@ pub(super) enum Opened {
 /// Transport data that was decrypted.
 pub(super) struct Received {
     pub(super) opened: Opened,
-    /// The number of datagrams that this one has skipped, or -1 if it is late and fills a gap.
+    /// The size of the counter gap before this datagram, or -1 if it is late and fills a gap.
     pub(super) missing: i64,
-    /// True if the peer used an older session than we do.
+    /// True if the datagram belongs to an older session than our current one.
     pub(super) is_older: bool,
-    /// True if the peer used a newer session than we did, which we use from now on.
+    /// True if the datagram belongs to a newer session, which has now become our current one.
     pub(super) is_newer: bool,
 }
 
 /// How long the peer took to respond to an initiation.
 pub(super) struct RoundTrip {
     pub(super) time: Duration,
-    /// False if the initiation was sent several times: any of them may have been the one that
-    /// arrived.
+    /// False if the initiation was retransmitted, because the response may belong to any copy.
     pub(super) is_exact: bool,
 }
 
 /// A run of rejected datagrams with the same session and rising counters.
 ///
-/// Such a run suggests a live peer that is out of step with us, and not a duplicated datagram.
+/// Such a run suggests a live but desynchronized peer, rather than a duplicated datagram.
 #[derive(Default)]
 pub(super) struct RejectedRun {
     receiver: u32,
@@ -97,7 +96,7 @@ impl RejectedRun {
         *self = Self { receiver, counter, count };
     }
 
-    /// Returns true if enough consecutive datagrams were refused.
+    /// Returns true if enough consecutive datagrams were rejected.
     pub(super) fn is_conclusive(&self) -> bool {
         self.count >= DESYNC_THRESHOLD
     }

@@ -69,7 +69,7 @@ impl Identity {
         PublicKey::from_bytes(self.public.to_bytes())
     }
 
-    /// Returns the time in an initiation of a peer.
+    /// Returns the timestamp in a peer's handshake initiation.
     pub(super) fn timestamp_of(&self, initiation: &[u8], peer: &PublicKey) -> Option<Duration> {
         let peer = x25519_dalek::PublicKey::from(*peer.as_bytes());
         let time = timestamp::read(&self.secret, &peer, initiation);
@@ -98,8 +98,8 @@ impl Identity {
         }
     }
 
-    /// Returns the sender of an initiation. Check mac1 first: this takes a Curve25519
-    /// multiplication.
+    /// Returns the sender of an initiation. Check mac1 first, because this function costs a
+    /// Curve25519 multiplication.
     pub(super) fn initiator(&self, initiation: &[u8]) -> Result<PublicKey, DropReason> {
         let Ok(Packet::HandshakeInit(packet)) = Tunn::parse_incoming_packet(initiation) else {
             return Err(DropReason::MalformedMessage);
@@ -133,7 +133,7 @@ pub(super) struct Sessions {
     initiations: [Option<Initiation>; 2],
     /// The last local index that `Tunn` has assigned. Each handshake takes the next one.
     last_index: u32,
-    /// Datagrams that were refused since the last good one.
+    /// Datagrams that were rejected since the last valid one.
     rejected: RejectedRun,
 }
 
@@ -146,7 +146,7 @@ struct Initiation {
 }
 
 impl Sessions {
-    /// `index` is the upper 24 bits of all local indices.
+    /// Creates the state for one peer. `index` is the upper 24 bits of all local indices.
     pub(super) fn new(
         identity: &Identity,
         peer: &PublicKey,
@@ -217,8 +217,8 @@ impl Sessions {
         self.current.filter(|session| now < session.usable_until)
     }
 
-    /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). The response to
-    /// the one before it is still accepted.
+    /// Writes a handshake initiation to `out` (at least [`INITIATION_LEN`] bytes). A response to
+    /// the previous initiation is still accepted.
     ///
     /// With `retransmit`, an unanswered initiation that is younger than [`REKEY_TIMEOUT`] is
     /// written again instead of a new one. That gives a slow peer more time to respond.
@@ -249,8 +249,8 @@ impl Sessions {
         Some(INITIATION_LEN)
     }
 
-    /// Writes the response to a handshake initiation to `out`. The new session seals once the
-    /// initiator has used it.
+    /// Writes the response to a handshake initiation to `out`. We send in the new session only
+    /// after the initiator has used it.
     pub(super) fn respond(
         &mut self,
         now: Instant,
@@ -274,8 +274,8 @@ impl Sessions {
         Ok(len)
     }
 
-    /// Handles a handshake response: the new session seals from now on. Writes the keepalive that
-    /// confirms it to `out`.
+    /// Handles a handshake response, and makes the new session current. Writes the keepalive that
+    /// confirms the session to `out`.
     pub(super) fn finish(
         &mut self,
         now: Instant,
@@ -444,8 +444,8 @@ impl Sessions {
 
     /// Keeps the next handshake from overwriting the current session in `Tunn`.
     ///
-    /// Each retry in an outage takes the next of eight slots, and the peer may still use the
-    /// current session when it is back. To skip that session's slot, we create an initiation and
+    /// Each retry during an outage takes the next of eight slots, but the peer may still use the
+    /// current session after the outage. To skip that session's slot, we create an initiation and
     /// discard it.
     fn skip_current_slot(&mut self) {
         let next = self.last_index.wrapping_add(1);
@@ -466,7 +466,7 @@ impl Sessions {
         self.initiations = [newest, last];
     }
 
-    /// Seals with this session from now on, unless it is older than the current one (as
+    /// Makes this session current, unless it is older than the current one (as
     /// `Tunn::set_current_session`).
     ///
     /// Returns true if it is newer. After simultaneous handshakes, two sessions of the same age are
@@ -480,7 +480,7 @@ impl Sessions {
     }
 }
 
-/// Must not be inlined: it leaves keys on the stack, which the caller wipes.
+/// Creates a `Tunn`. Must not be inlined: it leaves keys on the stack, which the caller wipes.
 #[inline(never)]
 fn new_tunn(
     identity: &Identity,
@@ -498,7 +498,7 @@ fn new_tunn(
     ))
 }
 
-/// Returns the reason for an error of `Tunn`, or `otherwise` if it has no reason of its own.
+/// Maps an error of `Tunn` to a drop reason. Returns `otherwise` if no specific reason fits.
 fn drop_reason(result: TunnResult<'_>, otherwise: DropReason) -> DropReason {
     use WireGuardError as E;
     match result {

@@ -51,7 +51,7 @@ pub struct PeerSnapshot {
     pub drops: Drops,
 }
 
-/// The directions in which datagrams take a TCP connection, because UDP is blocked.
+/// The directions in which datagrams are sent over TCP, because UDP is blocked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Tcp {
     /// To the peer.

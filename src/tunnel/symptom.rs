@@ -22,7 +22,7 @@ pub(crate) struct Symptom {
     pub(super) detail: Option<Detail>,
 }
 
-/// The value that a symptom's message names.
+/// The value that is inserted into a symptom's message.
 ///
 /// It is never free text, because it can come from a peer, and is printed to a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The timers of one peer: which event sets or clears each timer, and all their durations.
 //!
-//! peer.rs reports each event, and does what is due. Nothing here sends a datagram.
+//! peer.rs reports each event, and acts on the timers that fire. Nothing here sends a datagram.
 //!
 //! The schedule follows section 6 of the WireGuard paper and drivers/net/wireguard/timers.c. Two
 //! things are faster, because memberlist marks a silent member as failed after 4 s: the first
@@ -37,7 +37,8 @@ const BARE_START_TIME: Duration = Duration::from_secs(5);
 /// failed after 4 s. That is safe, since peers accept an initiation every 20 ms.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const SECOND_RETRY: Duration = Duration::from_secs(2);
-/// Interval of retries to a peer with a persistent keepalive, whose return must be noticed soon.
+/// Interval of retries to a peer with a persistent keepalive. It is short, so that we notice
+/// quickly when the peer recovers.
 const KEEPALIVE_RETRY: Duration = Duration::from_secs(1);
 /// Delay before the next of several addresses is tried (RFC 8305 section 8).
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(250);
@@ -59,8 +60,9 @@ const INITIATION_SPACING: Duration = Duration::from_millis(20);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The margin after a handshake, and before a regular rekey, in which an initiation is normal.
 ///
-/// One can arrive just after a handshake if both peers initiated at once. A rekey can seem early,
-/// because the initiator counts the age of a session from the moment it sent its initiation.
+/// An initiation can arrive just after a handshake if both peers initiated at once. A rekey can
+/// seem early, because the initiator counts the age of a session from the moment it sent its
+/// initiation.
 const HANDSHAKE_MARGIN: Duration = Duration::from_secs(1);
 /// Minimum age of a session that is replaced because the peer reuses its counters.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
@@ -68,17 +70,17 @@ const REPLACE_AFTER: Duration = Duration::from_secs(10);
 /// Data is acknowledged within this time, if necessary by a keepalive (section 6.5).
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time within which a device with gossip acknowledges data. It is short, because the sender
-/// takes unacknowledged gossip for lost.
+/// treats unacknowledged gossip as lost.
 const ACK_DELAY: Duration = Duration::from_millis(200);
-/// Seconds between keepalives to the peers of a device with gossip. They show within seconds that a
-/// peer is gone, and NAT does not forget its mappings.
+/// Seconds between keepalives to the peers of a device with gossip. They detect a dead peer within
+/// seconds, and keep NAT mappings alive.
 const HEARTBEAT: u16 = 1;
 /// A peer that has sent nothing for this time may be unreachable.
 pub(super) const SILENT_AFTER: Duration = Duration::from_millis(1250);
 /// Interval of keepalives to a silent peer, in a device with gossip.
 ///
-/// They show the peer at once when the path works again. Gossip would not: Alertmanager sends
-/// nothing for up to 10 s to a member that it has marked as failed.
+/// They tell the peer at once that the path has recovered. Gossip cannot do that: Alertmanager
+/// sends nothing for up to 10 s to a member that it has marked as failed.
 const SILENT_KEEPALIVE: Duration = Duration::from_millis(250);
 /// The silence after which at least two of the peer's keepalives, one each second, are missing.
 const AWAY_AFTER: Duration = Duration::from_millis(2100);
@@ -102,11 +104,11 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How much earlier than due a report may be sent, to share a wakeup with another datagram. It
 /// equals Alertmanager's gossip interval.
 const REPORT_LEAD: Duration = Duration::from_millis(200);
-/// How much earlier than due a keepalive may be sent, to share a wakeup with a report. A keepalive
-/// that is due later takes the next report along instead.
+/// How much earlier than due a keepalive may be sent, to share a wakeup with a report. If the
+/// keepalive is due later, the next report is sent early to share its wakeup instead.
 const KEEPALIVE_LEAD: Duration = REPORT_INTERVAL.saturating_sub(REPORT_LEAD);
 
-/// How long we wait for a datagram that later ones have overtaken, before it counts as lost.
+/// How long we wait for a reordered datagram before it counts as lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
 /// Delay between the first and second repetition of lost gossip. After an outage, the kernel may
 /// still drop packets to a neighbour that did not answer ARP (net/core/neighbour.c,
@@ -118,7 +120,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// changed. That is enough for two keepalives, from which the peer learns the new address.
 const SOURCE_CHANGE_TIME: Duration = Duration::from_millis(1500);
 
-/// Something that is due at a time.
+/// A timer, with the action to take when it fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Timer {
     /// Send the next handshake initiation, or give up: the last one is unanswered.
@@ -156,7 +158,7 @@ const TIMERS: [Timer; 10] = [
     Timer::Expire,
 ];
 
-/// How long a peer had sent nothing.
+/// How long a peer was silent before its latest datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
     /// Less than [`SILENT_AFTER`], which is normal.
@@ -256,7 +258,7 @@ impl Timers {
         self.source_changes_until = Some(now + SOURCE_CHANGE_TIME);
     }
 
-    /// Handles the need for a handshake.
+    /// Extends the time for which a handshake is retried.
     pub(super) fn handshake_wanted(&mut self, now: Instant) {
         self.wanted_until = self.wanted_until.max(Some(now + REKEY_ATTEMPT_TIME));
     }
@@ -272,7 +274,8 @@ impl Timers {
         self.attempts = 0;
     }
 
-    /// Handles an initiation that tries another endpoint. Its loss is no sign of trouble.
+    /// Handles an initiation that tries another endpoint. If it is lost, it does not count as
+    /// unanswered.
     pub(super) fn trial_started(&mut self, now: Instant) {
         self.handshake_wanted(now);
         self.handshake_started();
@@ -312,7 +315,7 @@ impl Timers {
         }
     }
 
-    /// Handles the end of a handshake that no packet needs any more.
+    /// Handles a handshake that was abandoned, because no packet needs it any more.
     pub(super) fn gave_up(&mut self, now: Instant) {
         self.set_once(Timer::Expire, now);
     }
@@ -401,8 +404,8 @@ impl Timers {
         }
     }
 
-    /// Handles transport data of the peer: a packet or a keepalive. Returns how long it had sent
-    /// nothing.
+    /// Handles transport data of the peer: a packet or a keepalive. Returns how long the peer was
+    /// silent before.
     pub(super) fn heard(&mut self, now: Instant, is_keepalive: bool) -> Pause {
         let is_away = self.last_heard.is_some_and(|at| now >= at + AWAY_AFTER);
         let pause = if is_away {
@@ -468,8 +471,8 @@ impl Timers {
         self.set(Timer::Batch, now + BATCH_INTERVAL);
     }
 
-    /// Restarts the interval of the persistent keepalive. A device with gossip sends more of them
-    /// to a silent peer.
+    /// Restarts the interval of the persistent keepalive. A device with gossip sends keepalives
+    /// more often to a silent peer.
     pub(super) fn restart_keepalive(&mut self, now: Instant, has_session: bool) {
         if self.persistent_keepalive == 0 {
             return;
@@ -484,7 +487,7 @@ impl Timers {
 
     // State.
 
-    /// Returns true if the peer is expected to be heard all the time, as in a device with gossip.
+    /// Returns true if the peer is expected to send regular keepalives, as in a device with gossip.
     pub(super) fn has_heartbeat(&self) -> bool {
         self.has_gossip
     }
@@ -548,7 +551,8 @@ impl Timers {
         self.responds_slowly || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
     }
 
-    /// Returns true if an initiation comes too soon after one that was answered at `last`.
+    /// Returns true if an initiation exceeds the rate limit. `last` is when we answered the
+    /// previous one.
     pub(super) fn is_too_soon(now: Instant, last: Instant) -> bool {
         now < last + INITIATION_SPACING
     }

@@ -1,7 +1,7 @@
-//! Reads the time in a handshake initiation, which boringtun compares but does not return.
+//! Reads the timestamp in a handshake initiation, which boringtun compares but does not return.
 //!
 //! An initiation must be newer than its sender's previous one, so a peer whose clock was set back
-//! is rejected. Comparing the timestamps of the two shows how far the clock went back.
+//! is rejected. Comparing the timestamps of both initiations shows how far the clock went back.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use x25519_dalek::{PublicKey, StaticSecret};
 
 const CONSTRUCTION: &[u8] = b"Noise_IKpsk2_25519_ChaChaPoly_BLAKE2s";
 const IDENTIFIER: &[u8] = b"WireGuard v1 zx2c4 Jason@zx2c4.com";
-/// The first second of 1970, as TAI64 counts it. Leap seconds do not matter for a difference.
+/// The Unix epoch as a TAI64 label. Leap seconds do not matter for a difference.
 const EPOCH: u64 = 1 << 62;
 
-/// Returns the time at which an initiation was created, since 1970 (section 5.4.2 of the paper).
+/// Returns the timestamp of an initiation, as the time since the Unix epoch (section 5.4.2 of the
+/// paper).
 pub(super) fn read(secret: &StaticSecret, peer: &PublicKey, initiation: &[u8]) -> Option<Duration> {
     let ephemeral: [u8; 32] = initiation.get(8..40)?.try_into().ok()?;
     let key = initiation.get(40..88)?;

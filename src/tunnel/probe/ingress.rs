@@ -26,7 +26,7 @@ const SOURCE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 /// response.
 const TUN_QUEUE_LEN: usize = 500;
 
-/// The state of Alertmanager's gossip port, as a connection from the tunnel finds it.
+/// The state of Alertmanager's gossip port, as seen by a connection from the tunnel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GossipPort {
@@ -140,7 +140,7 @@ impl IngressProbe {
         *self = Self { members: self.members, result, ..Self::default() };
     }
 
-    /// Records that a process has the gossip port, without waiting for the next probe.
+    /// Records that a process has bound the gossip port, without waiting for the next probe.
     pub(super) fn port_in_use(&mut self) {
         if self.result == GossipPort::Closed {
             self.result = GossipPort::Open;

@@ -117,7 +117,8 @@ impl Probes {
         syns.are_outgoing_lost(now, heard).then(|| syns.last_outgoing().to_vec())
     }
 
-    /// Handles a datagram from the local gossip port, which proves that a process has the port.
+    /// Handles a datagram from the local gossip port, which proves that a process has bound the
+    /// port.
     pub(super) fn gossip_sent(&mut self, id: PeerId) {
         self.peer(id).ingress.port_in_use();
     }
@@ -168,8 +169,8 @@ impl Probes {
         self.round.tun_packet_read();
     }
 
-    /// Consumes a packet from the TUN if it responds to an ingress probe. Returns false for any
-    /// other.
+    /// Consumes a packet from the TUN if it responds to an ingress probe. Returns true if it was
+    /// consumed.
     pub(super) fn intercept_ingress(
         &mut self,
         id: PeerId,
@@ -217,8 +218,8 @@ impl Probes {
         }
     }
 
-    /// Consumes a gossip datagram from the TUN if it is an egress probe. Returns false for any
-    /// other.
+    /// Consumes a gossip datagram from the TUN if it is an egress probe. Returns true if it was
+    /// consumed.
     pub(super) fn intercept_egress(&mut self, id: PeerId, headers: &Headers) -> bool {
         let is_probe =
             headers.ports.is_some_and(|(from, _)| self.egress_ports.contains(&Some(from)));
@@ -228,7 +229,7 @@ impl Probes {
         is_probe
     }
 
-    /// Ends the pending probe to a peer without blaming a firewall.
+    /// Ends the pending probe to a peer without counting it as lost.
     pub(super) fn end_egress(&mut self, id: PeerId) {
         self.peer(id).lost_egress = 0;
     }

@@ -1,5 +1,4 @@
-//! Tracks new connections to the gossip port, which reveal a host firewall that drops what the
-//! overlay carries.
+//! Tracks new connections to the gossip port, to detect a host firewall that drops overlay traffic.
 //!
 //! A SYN always gets a response: SYN-ACK, or RST if no process listens. A default-deny firewall
 //! sends none. UDP gossip cannot show that, because a stateful firewall remembers earlier flows.
@@ -35,7 +34,7 @@ pub(in crate::tunnel) enum Step {
 }
 
 impl Step {
-    /// Classifies a packet. Returns `None` if it is no part of a TCP handshake with `port`.
+    /// Classifies a packet. Returns `None` if it is not part of a TCP handshake with `port`.
     pub(in crate::tunnel) fn of(headers: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let byte = |at| packet.get(headers.transport + at).copied();
         match (headers.protocol, headers.ports) {

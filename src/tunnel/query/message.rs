@@ -2,9 +2,9 @@
 //!
 //! They are ICMP echo messages in the tunnel that only hushwire accepts. Every other host must
 //! discard them silently: in IPv4 because of a wrong header checksum (RFC 1122 section 3.2.1.2), in
-//! IPv6 because of an unknown option that demands it (RFC 8200 section 4.2). Linux does so before
-//! its firewall counts them, so they are invisible on a peer that runs another WireGuard or an
-//! earlier version.
+//! IPv6 because of an unknown option whose action is "discard" (RFC 8200 section 4.2). Linux does
+//! so before its firewall counts them, so they are invisible on a peer that runs another WireGuard
+//! or an earlier version.
 
 use std::net::IpAddr;
 

@@ -94,7 +94,7 @@ impl Queries {
         self.send(cx, to, about.copied(), payload, max_len.max(payload.len()), None)
     }
 
-    /// Builds the response to a peer's request. Returns `None` if that is unknown or already
+    /// Builds the response to a peer's request. Returns `None` if the request is unknown or already
     /// answered.
     pub(super) fn respond(&mut self, to: PeerId, number: u64, payload: &[u8]) -> Option<Outgoing> {
         let mut received = self.received.iter_mut();
