@@ -45,8 +45,8 @@ impl OverlayNetns {
                     parent.and_then(|parent| tun::namespace_held_by(parent.pid, &interface.name));
                 let socket =
                     config.map_or(Path::new(DOCKER_SOCKET), |config| &config.docker_socket);
-                // Otherwise, use the daemon's `netns` and not the file's, which may have changed
-                // since.
+                // Otherwise, use the running daemon's `netns`. The file may have changed since the
+                // daemon read it.
                 let named = || engine::namespace(&Netns::parse(running, socket).ok()?);
                 held.map(Namespace::from).or_else(named)
             }

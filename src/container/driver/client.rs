@@ -1,5 +1,5 @@
-//! Maintenance of hushwire's networks through the `docker` command, for the package, its units and
-//! `doctor`.
+//! Manages hushwire's Docker networks through the `docker` command. The package, its systemd units
+//! and `doctor` use this.
 //!
 //! Running `docker` would start a stopped Docker by socket activation, so callers check
 //! [`is_running`] first.
@@ -35,7 +35,7 @@ pub(crate) fn containers_on(network: &str) -> io::Result<Vec<String>> {
     containers(&format!("network={network}"))
 }
 
-/// Returns the containers that mount a file of this machine.
+/// Returns the containers that mount this host path.
 pub(crate) fn containers_mounting(path: &Path) -> io::Result<Vec<String>> {
     containers(&format!("volume={}", path.display()))
 }

@@ -1,8 +1,8 @@
 //! Docker's requests to its network driver and its IPAM driver, as types.
 //!
-//! They are JSON with the names of libnetwork (`drivers/remote/api` and `ipams/remote/api`). Every
-//! value that is used is checked here. Other fields are ignored, because newer versions of Docker
-//! have more.
+//! They are JSON with libnetwork's field names (`drivers/remote/api` and `ipams/remote/api`). Every
+//! value that hushwire uses is validated here. Other fields are ignored, because newer versions of
+//! Docker have more.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -33,7 +33,7 @@ pub enum Request {
         wanted: Option<IpAddr>,
         is_ipv6: bool,
     },
-    /// A network is created. `option` is the first name after `--opt`.
+    /// A network is created. `option` is the name of the first `--opt` option.
     CreateNetwork {
         option: Option<String>,
     },

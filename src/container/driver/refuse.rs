@@ -19,7 +19,7 @@ const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
 /// Extra time after [`REFUSAL_PERIOD`] for finishing the requests that were already accepted.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Refuses all requests that need a configuration, with the reason, for two seconds.
+/// For two seconds, responds with the error `why` to each request that needs a configuration.
 pub async fn refuse(socket: UnixListener, why: &str) {
     let server = match Server::new(socket) {
         Ok(server) => server,

@@ -28,7 +28,7 @@ use crate::sys::inherit;
 /// Where Docker looks for drivers. The name of the file is the name of the driver.
 pub(crate) const SOCKET: &str = "/run/docker/plugins/hushwire.sock";
 
-/// Maximum size of a request body. Docker's have a few hundred bytes.
+/// Maximum size of a request body. Docker's requests have a few hundred bytes.
 const BODY_LIMIT: usize = 1 << 20;
 
 /// A request, and the channel for its response: JSON, or an error message.
@@ -47,8 +47,8 @@ pub fn listen() -> Result<(SocketFile, StdListener), BindError> {
     uapi::listen(Path::new(SOCKET), 0o711)
 }
 
-/// Takes the socket that the service manager holds open, so that Docker waits while hushwire is not
-/// running.
+/// Takes over the listening socket from the service manager. The manager keeps it open, so that
+/// Docker waits while hushwire is not running.
 ///
 /// # Errors
 /// The descriptor is not such a socket, or its file is gone.

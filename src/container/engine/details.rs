@@ -27,7 +27,7 @@ pub(crate) struct Details {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct State {
     pub(crate) running: bool,
-    /// The PID of the container's first process; 0 while the container is being restarted.
+    /// The PID of the container's init process; 0 while the container is being restarted.
     pub(crate) pid: i32,
     /// True while Docker waits to apply the restart policy.
     pub(crate) restarting: bool,
@@ -49,7 +49,8 @@ pub(crate) struct Config {
     labels: BTreeMap<String, String>,
     /// The seconds between the stop signal and SIGKILL; `None` means Docker's default of 10.
     pub(crate) stop_timeout: Option<i64>,
-    /// Empty unless the definition or the image names one. podman always reports one.
+    /// The stop signal. Empty unless the container's definition or its image sets it. podman always
+    /// reports a signal.
     #[serde(deserialize_with = "or_default")]
     stop_signal: String,
 }
@@ -105,7 +106,7 @@ impl Details {
         self.name.trim_start_matches('/')
     }
 
-    /// Returns the PID of the container's first process, if the container is running.
+    /// Returns the PID of the container's init process, if the container is running.
     pub(crate) fn pid(&self) -> Option<i32> {
         Some(self.state.pid).filter(|pid| self.state.running && *pid > 0)
     }
@@ -140,7 +141,7 @@ impl Details {
         self.is_swarm_task() || labels.iter().any(|label| self.config.labels.contains_key(*label))
     }
 
-    /// Returns the unit that podman names as the container's owner. podman-compose names one that
+    /// Returns the unit that podman names as the container's owner. With podman-compose, that unit
     /// may not exist.
     pub(crate) fn podman_unit(&self) -> Option<&str> {
         self.config.labels.get("PODMAN_SYSTEMD_UNIT").map(String::as_str)
@@ -152,8 +153,8 @@ impl Details {
         !self.config.stop_signal.is_empty()
     }
 
-    /// Returns true if `stop_timeout` can be trusted. An orchestrator and podman-compose keep the
-    /// timeout to themselves.
+    /// Returns true if `stop_timeout` can be trusted. Orchestrators and podman-compose apply their
+    /// own timeout, and do not record it in the container.
     pub(crate) fn shows_stop_timeout(&self) -> bool {
         !self.is_orchestrated() && !self.config.labels.contains_key("io.podman.compose.project")
     }
@@ -205,7 +206,7 @@ impl Details {
     }
 
     /// Returns the mounts that the container's definition does not name: anonymous volumes, and
-    /// those of `--volumes-from`.
+    /// mounts inherited with `--volumes-from`.
     pub(crate) fn implicit_mounts(&self) -> impl Iterator<Item = &Mount> {
         let HostConfig { binds, mounts, .. } = &self.host_config;
         self.mounts.iter().filter(move |mount| {
@@ -231,7 +232,7 @@ impl Docker<'_> {
         self.get(&format!("/containers/{}/json", http::escape(name)))
     }
 
-    /// Returns the container of a selector: the one that runs, or else the newest.
+    /// Returns the running container that matches a selector, or else the newest match.
     pub(crate) fn selected(&self, which: &Selector) -> Result<Option<Details>, Absent> {
         let id = match which {
             Selector::Name(name) if which.compose_service().is_none() => Some(name.clone()),
@@ -246,7 +247,7 @@ impl Docker<'_> {
         id.map_or(Ok(None), |id| self.details(&id))
     }
 
-    /// Returns the wanted containers, including stopped ones.
+    /// Returns the containers for which `is_wanted` returns true, including stopped ones.
     pub(crate) fn find_all(
         &self,
         is_wanted: impl Fn(&Listed) -> bool,
@@ -255,7 +256,8 @@ impl Docker<'_> {
         wanted.filter_map(|listed| self.details(&listed.id).transpose()).collect()
     }
 
-    /// Returns true if a container has written a file, or got it by `docker cp`.
+    /// Returns true if a file differs from the image, because the container or `docker cp` wrote
+    /// it.
     pub(crate) fn has_changed(&self, container: &Details, path: &Path) -> Result<bool, Absent> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]

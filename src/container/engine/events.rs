@@ -22,7 +22,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// time between two attempts to subscribe.
 const MAX_SUBSCRIBED_PAUSE: Duration = Duration::from_secs(10);
 
-/// The schedule for polling Docker while a container is not running.
+/// The exponential backoff for polling Docker while a container is not running.
 pub(super) struct Backoff {
     next_pause: Duration,
     events: Option<UnixStream>,

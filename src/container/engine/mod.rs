@@ -1,5 +1,5 @@
-//! Finds the first process of a container, for `netns = "docker:NAME"`: Docker reports it, as does
-//! podman through the same API.
+//! Finds the init process of a container, for `netns = "docker:NAME"`. Docker and podman report its
+//! PID through the same API.
 //!
 //! ```text
 //!   Docker <── GET /containers/NAME/json ── follow-container ── PID, descriptor ──> parent
@@ -44,11 +44,11 @@ use events::Backoff;
 
 /// How long a command waits for Docker.
 pub const LIMIT: Duration = Duration::from_secs(2);
-/// How long [`follow`] waits for Docker. It is longer than [`LIMIT`], because Docker does not
-/// respond about a container while starting it. It must still be short, because hushwire reports
+/// How long [`follow`] waits for Docker. It is longer than [`LIMIT`], because Docker blocks
+/// requests about a container while starting it. It must still be short, because hushwire reports
 /// readiness to systemd only after the first result.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of characters shown of an error from Docker.
+/// Maximum number of characters that are shown from Docker's error message.
 const MAX_ERROR_CHARS: usize = 200;
 /// The label that is `True` for a one-off container of `compose run`. Such a container also has all
 /// the labels of its service.
@@ -60,7 +60,7 @@ const ONE_OFF: &str = "com.docker.compose.oneoff";
 pub enum Absent {
     /// The container is not running.
     NotRunning(String),
-    /// Docker does not respond, or several containers match. So the container may be running.
+    /// The container may be running: Docker does not respond, or several containers match.
     Unknown(String),
     /// This user has no permission to query Docker.
     Denied(String),
@@ -116,8 +116,8 @@ pub(crate) fn find_process(number: i32) -> Result<PidFd, String> {
     })
 }
 
-/// Returns the network namespace that `netns` names now, if this process may open it. Waits some
-/// seconds for Docker.
+/// Returns the network namespace that `netns` names now, if this process may open it. Waits up to
+/// [`LIMIT`] for Docker.
 pub fn namespace(netns: &Netns) -> Option<Namespace> {
     let process = match netns {
         Netns::At(path) => return Namespace::open(path).ok(),
@@ -127,7 +127,7 @@ pub fn namespace(netns: &Netns) -> Option<Namespace> {
     process.namespace().ok()?
 }
 
-/// Finds the first process of a container, within this time.
+/// Finds the init process of a container, with `limit` as the timeout.
 ///
 /// # Errors
 /// The container is not running, or Docker does not respond.
@@ -173,7 +173,7 @@ fn is_stopped_docker(socket: &Path) -> bool {
 }
 
 /// Reports each change of a container to the parent, until either process exits. A message is the
-/// PID of the first process with its descriptor, or the reason why there is none.
+/// PID of the init process with its pidfd, or the reason why there is no process.
 ///
 /// # Errors
 /// The parent has exited.
@@ -284,7 +284,7 @@ impl Listed {
 }
 
 impl<'a> Docker<'a> {
-    /// Returns a client whose requests must all end within this time. Fails if a request would
+    /// Returns a client whose requests must all complete within `limit`. Fails if a request would
     /// start Docker.
     pub(crate) fn new(socket: &'a Path, limit: Duration) -> Result<Self, Absent> {
         if is_stopped_docker(socket) {
@@ -319,8 +319,8 @@ impl<'a> Docker<'a> {
         }
     }
 
-    /// Returns the id of the one container with the labels of a selector. Stopped ones do not
-    /// count.
+    /// Returns the ID of the only container that matches a selector's labels, ignoring stopped
+    /// containers.
     fn only_match(&self, which: &Selector) -> Result<String, Absent> {
         let mut found = self.list(&labels(which), false)?;
         // Prefer a running container to a paused or restarting one.
@@ -347,7 +347,8 @@ impl<'a> Docker<'a> {
         }
     }
 
-    /// Returns the containers that have these labels, except for those of `compose run`.
+    /// Returns the containers that have these labels, except for the one-off containers of `compose
+    /// run`.
     fn list(&self, labels: &[String], with_stopped: bool) -> Result<Vec<Listed>, Absent> {
         let mut path = format!("/containers/json?all={with_stopped}");
         if !labels.is_empty() {

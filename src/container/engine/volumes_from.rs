@@ -26,7 +26,7 @@ pub(crate) enum BadReference {
 }
 
 impl BadReference {
-    /// Returns the worst reference of a container, if it has a bad one.
+    /// Returns a container's broken reference, if any. A self-reference takes precedence.
     pub(crate) fn of(container: &Details, docker: &Docker<'_>) -> Result<Option<Self>, Absent> {
         let mut found = None;
         for source in container.volumes_from() {
@@ -54,7 +54,8 @@ impl BadReference {
     }
 }
 
-/// Returns the options that give a new container the mounts which this one has inherited.
+/// Returns the `--volume` options that give a replacement container this container's implicit
+/// mounts.
 pub(crate) fn replacement(container: &Details) -> Vec<String> {
     let option = |mount: &super::Mount| {
         let source = if mount.kind == "volume" { Path::new(&mount.name) } else { &mount.source };
@@ -65,8 +66,8 @@ pub(crate) fn replacement(container: &Details) -> Vec<String> {
     container.implicit_mounts().map(option).collect()
 }
 
-/// Returns the names of the containers whose `--volumes-from` names themselves. This reads Docker's
-/// files, so it works while Docker hangs.
+/// Returns the names of the containers that refer to themselves with `--volumes-from`. This reads
+/// Docker's files, so it works while Docker hangs.
 pub(crate) fn stored_self_references() -> Vec<String> {
     let read = |directory: &Path, name| {
         let text = file::read(&directory.join(name), file::MAX_LEN).ok()?;

@@ -14,7 +14,7 @@ use super::protocol::{IPV4_POOL, IPV6_POOL, NewEndpoint, Request};
 use super::{Endpoint, SANDBOXES};
 use crate::config::model::Config;
 
-/// The route type for "through the interface", as opposed to "by a gateway" (`types.CONNECTED` in
+/// The route type for a directly connected route, which has no gateway (`types.CONNECTED` in
 /// libnetwork).
 const CONNECTED: u8 = 1;
 /// Maximum length of the prefix of an interface name. A name has at most 15 bytes, and Docker
@@ -78,8 +78,9 @@ impl Driver {
                 return self.join(network, endpoint, &sandbox, config);
             }
             Request::Leave { endpoint } => {
-                // After an upgrade, the attached container's endpoint ID is unknown. It must still
-                // be the container that leaves, because no second container could have joined.
+                // After an upgrade, the attached container's endpoint ID is unknown. The leaving
+                // container must be the attached container, because no second container could have
+                // joined.
                 let is_present =
                     |attached: &Endpoint| attached.id == endpoint || attached.id.is_empty();
                 return Ok(self.release(&endpoint, present.is_some_and(is_present)));
@@ -96,7 +97,7 @@ impl Driver {
         Ok(Step::Answer(answer))
     }
 
-    /// Forgets an endpoint. `is_present` says that its container has the interface.
+    /// Forgets an endpoint. `is_present` is true if its container has the interface.
     fn release(&mut self, endpoint: &str, is_present: bool) -> Step {
         self.with_ipv6.remove(endpoint);
         match is_present {
@@ -121,8 +122,9 @@ impl Driver {
             )
         })?;
         // Give Docker the IPv6 routes only for an endpoint that is known to have an IPv6 address.
-        // Otherwise Docker disables IPv6 in the container, and fails to add them. If an earlier
-        // worker has created the endpoint, we do not know, and the parent adds them instead.
+        // Otherwise Docker disables IPv6 in the container, and fails to add the routes. For an
+        // endpoint that an earlier worker created, we do not know its addresses, so the parent adds
+        // the routes instead.
         let has_ipv6 = self.with_ipv6.contains(&id);
         let routes = config.peers.iter().flat_map(|peer| &peer.allowed_ips);
         let routes = routes.filter(|route| has_ipv6 || route.addr().is_ipv4());
@@ -200,8 +202,8 @@ const IPAM_DRIVER_HINT: &str =
 /// Returns the address pool of a network, in response to `IpamDriver.RequestPool`.
 ///
 /// The default IPv4 pool is `0.0.0.0/0`. Docker compares any other pool with the machine's routes,
-/// and asks again forever while they overlap. It accepts `0.0.0.0/0`, which its own IPAM driver
-/// returns for networks without addresses (`ipams/null`).
+/// and repeats the request forever while they overlap. It accepts `0.0.0.0/0`, which its own IPAM
+/// driver returns for networks without addresses (`ipams/null`).
 fn pool(
     subnet: Option<IpNet>,
     has_range: bool,
@@ -258,7 +260,7 @@ fn address(wanted: Option<IpAddr>, is_ipv6: bool, config: &Config) -> Result<Val
     }
 }
 
-/// Returns the first address of a family, the only one that Docker uses.
+/// Returns this machine's first overlay address of a family. Docker uses only that address.
 fn own_address(config: &Config, is_ipv6: bool) -> Option<IpNet> {
     config.interface.address.iter().copied().find(|address| address.addr().is_ipv6() == is_ipv6)
 }
