@@ -9,11 +9,11 @@ use std::ops::RangeInclusive;
 
 use crate::sys::command::run;
 
-/// The uids that systemd lends to a service with `DynamicUser=`. The service may get a different
-/// uid at each start.
+/// The uids that systemd allocates to a service with `DynamicUser=`. The service may get a
+/// different uid at each start.
 pub(crate) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
 
-/// The seconds to wait for a directory service. The parent looks up users, and must not stall.
+/// Timeouts for a directory service, in seconds. The parent looks up users, and must not stall.
 const USER_TIMEOUT: &str = "0.5";
 const GROUP_TIMEOUT: &str = "2";
 

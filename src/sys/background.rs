@@ -102,11 +102,11 @@ impl Background {
     /// `keep_output` is set. Otherwise a caller that reads the starter's output until EOF would
     /// wait forever.
     pub fn ready(&mut self, keep_output: bool) {
-        let first_open = if keep_output { 1 } else { 3 };
+        let redirected_count = if keep_output { 1 } else { 3 };
         if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
-            for standard in 0..first_open {
+            for stream in 0..redirected_count {
                 // SAFETY: both descriptors belong to this process; dup2 takes and returns integers.
-                unsafe { libc::dup2(null.as_raw_fd(), standard) };
+                unsafe { libc::dup2(null.as_raw_fd(), stream) };
             }
         }
         self.report(READY);

@@ -9,34 +9,35 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::parallel;
 
-static LIMIT: Mutex<Limit> = Mutex::new(Limit { time: None, hung: Vec::new() });
+static LIMIT: Mutex<Limit> = Mutex::new(Limit { timeout: None, hung: Vec::new() });
 
 struct Limit {
-    time: Option<Duration>,
-    /// The programs that have exceeded it. They are not run again, so each costs that time once.
+    timeout: Option<Duration>,
+    /// The programs that have timed out. They are not run again, so each can delay us only once.
     hung: Vec<String>,
 }
 
 /// While this exists, every program that this process runs has a deadline.
 ///
-/// It is for a command that only queries. Those queries are spread over many modules, which other
-/// commands use too, and there a slow answer is better than none.
+/// It is meant for read-only commands. The limit is global because their queries are spread over
+/// many modules. It is opt-in because other commands use those modules too, and would rather wait
+/// than fail.
 pub(crate) struct TimeLimit(());
 
 impl TimeLimit {
-    pub(crate) fn start(time: Duration) -> Self {
-        limit().time = Some(time);
+    pub(crate) fn start(timeout: Duration) -> Self {
+        limit().timeout = Some(timeout);
         Self(())
     }
 }
 
 impl Drop for TimeLimit {
     fn drop(&mut self) {
-        *limit() = Limit { time: None, hung: Vec::new() };
+        *limit() = Limit { timeout: None, hung: Vec::new() };
     }
 }
 
-/// Returns the programs that have exceeded the present [`TimeLimit`].
+/// Returns the programs that have exceeded the current [`TimeLimit`].
 pub(crate) fn hung_programs() -> Vec<String> {
     limit().hung.clone()
 }
@@ -57,7 +58,7 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
 pub(crate) fn output(program: &str, arguments: &[&str]) -> io::Result<Output> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null());
-    let Some(time) = limit().time else { return command.output() };
+    let Some(timeout) = limit().timeout else { return command.output() };
 
     let name = match (program, arguments) {
         ("timeout", [_, wrapped, ..]) => wrapped,
@@ -69,8 +70,8 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> io::Result<Output> {
 
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let pid = Pid::from_child(&child);
-    parallel::within(time, || child.wait_with_output()).unwrap_or_else(|| {
-        // It may have exited just now.
+    parallel::within(timeout, || child.wait_with_output()).unwrap_or_else(|| {
+        // Ignore the error: the program may have exited just now.
         let _ = kill_process(pid, Signal::TERM);
         let hung = &mut limit().hung;
         if hung.iter().all(|hung| hung != name) {

@@ -19,8 +19,8 @@ pub const MAX_LEN: usize = 1 << 20;
 pub use self::MAX_LEN as MOST;
 /// Maximum wait for a writer on a named pipe.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The file system type of anonymous pipes (`PIPEFS_MAGIC`).
-const PIPES: i128 = 0x5049_5045;
+/// The file system type of anonymous pipes.
+const PIPEFS_MAGIC: i128 = 0x5049_5045;
 
 /// Reads a file of at most `max_len` bytes.
 ///
@@ -31,7 +31,8 @@ pub fn read(path: &Path, max_len: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     // An anonymous pipe, as in `--config <(ssh …)`, already has a writer, which may be slow. So the
     // timeout does not apply to it.
-    let has_writer = rustix::fs::fstatfs(&file).is_ok_and(|stat| i128::from(stat.f_type) == PIPES);
+    let has_writer =
+        rustix::fs::fstatfs(&file).is_ok_and(|stat| i128::from(stat.f_type) == PIPEFS_MAGIC);
     read_stream(TimedReader(file, (!has_writer).then_some(WRITER_TIMEOUT)), max_len)
 }
 
@@ -66,25 +67,25 @@ pub(crate) fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> 
 }
 
 /// Like [`replace`], but with the mode and the owner of another file.
-pub(crate) fn replace_like(path: &Path, content: &[u8], other: &fs::Metadata) -> io::Result<()> {
-    replace_as(path, content, other.mode() & 0o7777, Some((other.uid(), other.gid())))
+pub(crate) fn replace_like(path: &Path, content: &[u8], template: &fs::Metadata) -> io::Result<()> {
+    replace_as(path, content, template.mode() & 0o7777, Some((template.uid(), template.gid())))
 }
 
 fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>) -> io::Result<()> {
     path.parent().map_or(Ok(()), create_readable_directory)?;
-    let new = path.with_extension("hushwire-new");
+    let temporary = path.with_extension("hushwire-new");
     // Always create the temporary file anew, so as not to follow a symbolic link that another user
     // has put at its path.
-    let _ = fs::remove_file(&new);
-    let mut file = File::options().write(true).create_new(true).mode(mode).open(&new)?;
+    let _ = fs::remove_file(&temporary);
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
     let mut write = || {
         owner.map_or(Ok(()), |(uid, gid)| fchown(&file, Some(uid), Some(gid)))?;
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(content)?;
         file.sync_all()?;
-        fs::rename(&new, path)
+        fs::rename(&temporary, path)
     };
-    write().inspect_err(|_| drop(fs::remove_file(&new)))
+    write().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 /// Creates a directory and its missing parents, all with mode 0755 regardless of the umask.

@@ -18,8 +18,8 @@ use rustix::thread::{self, CapabilitySet, LinkNameSpaceType};
 
 use super::sandbox::keep_across_exec;
 
-/// The seconds after which the child of [`Ids::access`] is killed. A dead file server would block
-/// it without end.
+/// Timeout in seconds for the child of [`Ids::access`], which a dead file server would otherwise
+/// block forever.
 const ACCESS_TIMEOUT: u32 = 6;
 
 /// A user, its group and its supplementary groups. Only root can assume them.
@@ -52,7 +52,7 @@ impl Ids {
 
     /// Returns the result of accessat(2) for a process with these ids and capabilities; `None` if
     /// this process cannot assume them, or the file system does not respond. Absolute paths and
-    /// links resolve from `root`, which takes `CAP_SYS_CHROOT`.
+    /// links resolve from `root`, which requires `CAP_SYS_CHROOT`.
     pub(crate) fn access(
         &self,
         capabilities: CapabilitySet,
@@ -65,7 +65,7 @@ impl Ids {
         let ids = self.clone();
         let directory = directory.as_raw_fd();
         let root = root.map(|root| root.try_clone_to_owned()).transpose().ok()?;
-        let ask = move || {
+        let check_access = move || {
             // SAFETY: `alarm` has no precondition.
             unsafe { libc::alarm(ACCESS_TIMEOUT) };
             if let Some(root) = &root {
@@ -86,7 +86,7 @@ impl Ids {
         // A blocked child must not keep a pipe of our caller open.
         child.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // SAFETY: after the fork, the closure makes system calls and allocates nothing.
-        unsafe { child.pre_exec(ask) };
+        unsafe { child.pre_exec(check_access) };
         Some(match child.status().ok()?.code()? {
             0 => Ok(()),
             errno => Err(Errno::from_raw_os_error(errno)),

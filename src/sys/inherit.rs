@@ -1,8 +1,9 @@
 //! Descriptors inherited from the process that started hushwire.
 //!
-//! `wg-quick` names each by its number in a variable of its own; a service manager passes
-//! consecutive numbers with names (sd_listen_fds(3)). Take them before hushwire opens descriptors
-//! of its own, which could get the same numbers. The caller checks the kind of descriptor.
+//! `wg-quick` passes each descriptor's number in a separate environment variable; a service manager
+//! passes consecutive numbers with names (sd_listen_fds(3)). Take them before hushwire opens
+//! descriptors of its own, which could get the same numbers. The caller checks the kind of
+//! descriptor.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
@@ -14,7 +15,8 @@ use rustix::net::{AddressFamily, SocketType, sockopt};
 
 use super::checked;
 
-/// Numbers that were taken. With two owners, one would close the descriptor of the other.
+/// The descriptor numbers that already have an owner. A second owner would close the descriptor
+/// while the first still uses it.
 static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 /// Returns the owner of an inherited descriptor, and sets close-on-exec.

@@ -16,16 +16,16 @@ use zeroize::Zeroize;
 use super::checked;
 
 /// The smallest page size of Linux; the kernel rounds lengths up to its own page size.
-const PAGE: usize = 4096;
+const MIN_PAGE_SIZE: usize = 4096;
 /// Bytes of stack to wipe: more than a handshake or the reading of a key file uses.
-const STACK: usize = 48 * 1024;
+const STACK_WIPE_LEN: usize = 48 * 1024;
 
 /// The errno of the first refusal to protect a page; 0 if there was none.
-static REFUSED: AtomicI32 = AtomicI32::new(0);
+static FIRST_ERRNO: AtomicI32 = AtomicI32::new(0);
 
-/// Returns why a secret is not protected from swap or dumps; `None` if all are.
+/// Returns why a secret is not protected from swap or dumps; `None` if all secrets are protected.
 pub fn refusal() -> Option<io::Error> {
-    let errno = REFUSED.load(Ordering::Relaxed);
+    let errno = FIRST_ERRNO.load(Ordering::Relaxed);
     (errno != 0).then(|| io::Error::from_raw_os_error(errno))
 }
 
@@ -39,7 +39,7 @@ impl<T> Locked<T> {
 
     /// Moves a value into protected pages. The caller's copy is not wiped: see [`wipe_stack`].
     pub fn new(value: T) -> Self {
-        const { assert!(align_of::<T>() <= PAGE && size_of::<T>() > 0) };
+        const { assert!(align_of::<T>() <= MIN_PAGE_SIZE && size_of::<T>() > 0) };
         let pointer = map(size_of::<T>()).unwrap_or_else(|| handle_alloc_error(Self::LAYOUT));
         protect(pointer, size_of::<T>());
         let pointer = pointer.cast::<T>();
@@ -82,7 +82,7 @@ fn protect(pointer: NonNull<u8>, length: usize) {
     for result in [lock(), exclude_from_dumps()] {
         if let Err(error) = result {
             let errno = error.raw_os_error().unwrap_or(libc::EPERM);
-            let _ = REFUSED.compare_exchange(0, errno, Ordering::Relaxed, Ordering::Relaxed);
+            let _ = FIRST_ERRNO.compare_exchange(0, errno, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 }
@@ -129,7 +129,7 @@ unsafe impl<T: Sync> Sync for Locked<T> {}
 
 /// Overwrites the unused part of this thread's stack, where earlier calls may have left secrets.
 pub fn wipe_stack() {
-    zeroize::zeroize_stack::<STACK>();
+    zeroize::zeroize_stack::<STACK_WIPE_LEN>();
 }
 
 #[cfg(test)]

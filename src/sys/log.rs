@@ -24,11 +24,11 @@ const MAX_BUFFERED: usize = 64 << 10;
 /// Maximum size of one write: a writable pipe accepts this much without blocking (`PIPE_BUF`).
 const MAX_WRITE_LEN: usize = 4096;
 /// Retry interval for buffered lines.
-const INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 static LOG: Mutex<Option<Log>> = Mutex::new(None);
 /// Wakes [`keep_writing`] when lines are buffered.
-static IS_WAITING: Notify = Notify::const_new();
+static LINES_BUFFERED: Notify = Notify::const_new();
 
 /// Opens the log. Call this before dropping privileges, which may be needed to reopen standard
 /// error. If standard error is closed, nothing is logged.
@@ -62,9 +62,9 @@ impl Write for Writer {
 /// Keeps retrying to write buffered lines, so that they appear once standard error is read again.
 pub async fn keep_writing() {
     loop {
-        IS_WAITING.notified().await;
-        tokio::time::sleep(INTERVAL).await;
-        with_log(Log::write_waiting);
+        LINES_BUFFERED.notified().await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        with_log(Log::write_buffered);
     }
 }
 
@@ -72,11 +72,11 @@ pub async fn keep_writing() {
 pub fn finish() {
     with_log(|log| {
         for _ in 0..10 {
-            log.write_waiting();
-            if log.waiting.is_empty() {
+            log.write_buffered();
+            if log.buffer.is_empty() {
                 return;
             }
-            log.is_ready(Duration::from_millis(100));
+            log.wait_until_writable(Duration::from_millis(100));
         }
     });
 }
@@ -85,40 +85,41 @@ struct Log {
     stderr: OwnedFd,
     /// The pipe or terminal of `stderr`, reopened in non-blocking mode; `None` without permission
     /// to open it.
-    own: Option<OwnedFd>,
-    waiting: Vec<u8>,
+    nonblocking: Option<OwnedFd>,
+    buffer: Vec<u8>,
     /// The number of lines that were dropped after the buffered ones.
     lost: u64,
 }
 
 impl Log {
     fn new(stderr: OwnedFd) -> Self {
-        let is_blocking = |kind| matches!(kind, FileType::Fifo | FileType::CharacterDevice);
+        let may_block = |kind| matches!(kind, FileType::Fifo | FileType::CharacterDevice);
         let kind = rustix::fs::fstat(&stderr).map(|stat| FileType::from_raw_mode(stat.st_mode));
-        let own = kind.is_ok_and(is_blocking).then(|| open_again(&stderr).ok()).flatten();
-        Self { stderr, own, waiting: Vec::new(), lost: 0 }
+        let nonblocking =
+            kind.is_ok_and(may_block).then(|| reopen_nonblocking(&stderr).ok()).flatten();
+        Self { stderr, nonblocking, buffer: Vec::new(), lost: 0 }
     }
 
     fn write_line(&mut self, line: &[u8]) {
-        self.write_waiting();
-        let is_full = !self.waiting.is_empty() && self.waiting.len() + line.len() > MAX_BUFFERED;
+        self.write_buffered();
+        let is_full = !self.buffer.is_empty() && self.buffer.len() + line.len() > MAX_BUFFERED;
         if is_full || self.lost > 0 {
             self.lost += 1;
             return;
         }
-        self.waiting.extend(line);
-        self.write_waiting();
+        self.buffer.extend(line);
+        self.write_buffered();
     }
 
-    fn write_waiting(&mut self) {
+    fn write_buffered(&mut self) {
         loop {
-            while !self.waiting.is_empty() {
-                match self.write(&self.waiting) {
-                    Ok(count) => drop(self.waiting.drain(..count)),
-                    Err(Errno::AGAIN) => return IS_WAITING.notify_one(),
+            while !self.buffer.is_empty() {
+                match self.write(&self.buffer) {
+                    Ok(count) => drop(self.buffer.drain(..count)),
+                    Err(Errno::AGAIN) => return LINES_BUFFERED.notify_one(),
                     Err(Errno::INTR) => {}
                     // The reader has exited, or the disk is full.
-                    Err(_) => self.waiting.clear(),
+                    Err(_) => self.buffer.clear(),
                 }
             }
             match std::mem::take(&mut self.lost) {
@@ -126,7 +127,7 @@ impl Log {
                 lost => {
                     let line = "log lines were dropped because the log was not being read";
                     let line = format!("{lost} {line}\n");
-                    self.waiting = journal::with_priority(Level::WARN, &line).as_bytes().into();
+                    self.buffer = journal::with_priority(Level::WARN, &line).as_bytes().into();
                 }
             }
         }
@@ -140,21 +141,21 @@ impl Log {
         }
         // If standard error could not be reopened in non-blocking mode, only this check keeps the
         // write from blocking.
-        if !self.is_ready(Duration::ZERO) {
+        if !self.wait_until_writable(Duration::ZERO) {
             return Err(Errno::AGAIN);
         }
         let bytes = bytes.get(..MAX_WRITE_LEN).unwrap_or(bytes);
-        rustix::io::write(self.own.as_ref().unwrap_or(&self.stderr), bytes)
+        rustix::io::write(self.nonblocking.as_ref().unwrap_or(&self.stderr), bytes)
     }
 
     /// Waits up to `limit` for standard error to become writable. Returns false on a timeout.
-    fn is_ready(&self, limit: Duration) -> bool {
+    fn wait_until_writable(&self, limit: Duration) -> bool {
         let limit = Timespec::try_from(limit).ok();
         poll(&mut [PollFd::new(&self.stderr, PollFlags::OUT)], limit.as_ref()) != Ok(0)
     }
 }
 
-fn open_again(fd: &OwnedFd) -> rustix::io::Result<OwnedFd> {
+fn reopen_nonblocking(fd: &OwnedFd) -> rustix::io::Result<OwnedFd> {
     let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     rustix::fs::open(format!("/proc/self/fd/{}", fd.as_raw_fd()), flags, Mode::empty())
 }
@@ -185,12 +186,12 @@ mod tests {
         let mut text = String::new();
         std::thread::scope(|scope| {
             scope.spawn(|| reader.read_to_string(&mut text));
-            while !log.waiting.is_empty() {
-                log.write_waiting();
+            while !log.buffer.is_empty() {
+                log.write_buffered();
             }
             log.write_line(b"last line\n");
-            while !log.waiting.is_empty() {
-                log.write_waiting();
+            while !log.buffer.is_empty() {
+                log.write_buffered();
             }
             drop(log);
         });
@@ -216,6 +217,6 @@ mod tests {
         let mut log = Log::new(writer.into());
         drop(reader);
         log.write_line(b"line\n");
-        assert!(log.waiting.is_empty());
+        assert!(log.buffer.is_empty());
     }
 }

@@ -130,7 +130,7 @@ pub(super) struct Ancillary {
     pub(super) source: Option<Source>,
     /// The ECN bits of its IP header.
     pub(super) ecn: Ecn,
-    /// Length of each joined datagram but the last; `None` for a single datagram.
+    /// Length of each coalesced datagram but the last; `None` for a single datagram.
     pub(super) segment_size: Option<usize>,
 }
 

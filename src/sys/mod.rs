@@ -5,8 +5,8 @@
 //! protocol, the configuration or a policy, and no bytes from the kernel or a peer can cause a
 //! panic.
 //!
-//! A file with `unsafe` code says so at its top. A file with submodules does that at each function,
-//! because they would inherit the permission.
+//! A file with `unsafe` code has `#![expect(unsafe_code)]` at its top. A file with submodules has
+//! the attribute on each such function instead, because the submodules would inherit it.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -91,7 +91,7 @@ pub(crate) fn discard_input(fd: BorrowedFd<'_>) -> bool {
     (0..100).take_while(is_input).count() > 0
 }
 
-/// Sets a socket option that is one int.
+/// Sets a socket option whose value is an `int`.
 pub(crate) fn set_option(
     socket: BorrowedFd<'_>,
     level: libc::c_int,

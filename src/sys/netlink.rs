@@ -21,16 +21,17 @@ use crate::sys;
 use crate::sys::kernel_structs::{IfInfoMsg, InetDiagMsg};
 
 /// Length of `struct nlmsghdr`, the first header of every message.
-const HEADER: usize = size_of::<nlmsghdr>();
+const HEADER_LEN: usize = size_of::<nlmsghdr>();
 
 /// Length of `struct nfgenmsg`, the second header of nftables.
 pub(crate) const NFGENMSG_LEN: usize = 4;
 
 /// Length of the longest datagram that the kernel sends.
-const DATAGRAM: usize = 32 << 10;
+const MAX_DATAGRAM_LEN: usize = 32 << 10;
 
-/// How often to try a dump. The kernel interrupts a dump if the listed objects change meanwhile.
-const LISTINGS: usize = 20;
+/// Maximum number of attempts at a dump. The kernel interrupts a dump if the listed objects change
+/// meanwhile.
+const DUMP_ATTEMPTS: usize = 20;
 
 /// Size of the send buffer, which must hold a whole nftables transaction. This is enough for the
 /// addresses of 300,000 peers.
@@ -83,7 +84,7 @@ impl Netlink {
     /// The kernel's error. `Interrupted` means that a dump kept changing while the kernel wrote it.
     pub fn request(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         let mut result = self.exchange(messages);
-        for _ in 1..LISTINGS {
+        for _ in 1..DUMP_ATTEMPTS {
             match result {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {
                     result = self.exchange(messages);
@@ -96,26 +97,26 @@ impl Netlink {
 
     fn exchange(&self, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         rustix::net::send(&self.0, messages, SendFlags::empty())?;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut result = Ok(());
         // The kernel responds before `send` returns, so do not wait. Read all responses, even after
         // an error, so that the next request does not receive them.
         while let Some(datagram) = self.receive()? {
-            for answer in messages_in(&datagram) {
-                match answer.and_then(Answer::check) {
-                    Ok(Some(body)) => answers.push(body.to_vec()),
+            for response in messages_in(&datagram) {
+                match response.and_then(KernelMessage::check) {
+                    Ok(Some(body)) => responses.push(body.to_vec()),
                     Ok(None) => {}
                     Err(error) => result = result.and(Err(error)),
                 }
             }
         }
-        result.map(|()| answers)
+        result.map(|()| responses)
     }
 
     fn receive(&self) -> io::Result<Option<Vec<u8>>> {
         // The buffer is on the stack, because musl would map and unmap a heap buffer of this size
         // in each call.
-        let mut buffer = [MaybeUninit::uninit(); DATAGRAM];
+        let mut buffer = [MaybeUninit::uninit(); MAX_DATAGRAM_LEN];
         match rustix::net::recv(&self.0, &mut buffer, RecvFlags::empty()) {
             Ok(((received, _), _)) => Ok(Some(received.to_vec())),
             Err(Errno::AGAIN) => Ok(None),
@@ -125,15 +126,16 @@ impl Netlink {
 }
 
 /// One message from the kernel.
-struct Answer<'a> {
+struct KernelMessage<'a> {
     kind: i32,
     flags: i32,
-    /// The sequence number of the request, which is [`own_number`] if it came from this process.
-    request: u32,
+    /// The sequence number of the request, which is [`own_sequence_number`] if it came from this
+    /// process.
+    sequence: u32,
     body: &'a [u8],
 }
 
-impl<'a> Answer<'a> {
+impl<'a> KernelMessage<'a> {
     /// Parses the `struct nlmsghdr` at the start of these bytes, and takes the body that it
     /// announces.
     fn parse(bytes: &'a [u8]) -> io::Result<Self> {
@@ -141,8 +143,8 @@ impl<'a> Answer<'a> {
         Ok(Self {
             kind: u16::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_type))?).into(),
             flags: u16::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_flags))?).into(),
-            request: u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_seq))?),
-            body: bytes.get(HEADER..length as usize).ok_or(ErrorKind::InvalidData)?,
+            sequence: u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_seq))?),
+            body: bytes.get(HEADER_LEN..length as usize).ok_or(ErrorKind::InvalidData)?,
         })
     }
 
@@ -164,14 +166,14 @@ impl<'a> Answer<'a> {
 }
 
 /// Returns the messages of a datagram, up to the first malformed one.
-fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> {
+fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<KernelMessage<'_>>> {
     std::iter::from_fn(move || {
         if rest.is_empty() {
             return None;
         }
 
-        let message = Answer::parse(rest);
-        let length = message.as_ref().map_or(rest.len(), |message| HEADER + message.body.len());
+        let message = KernelMessage::parse(rest);
+        let length = message.as_ref().map_or(rest.len(), |message| HEADER_LEN + message.body.len());
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         Some(message)
     })
@@ -182,23 +184,23 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<Answer<'_>>> 
 ///
 /// The number is the PID with the top bit set. The PID alone could collide with the numbers of
 /// `nft`, which counts from 0, because hushwire has PID 1 in a container.
-fn own_number() -> u32 {
+fn own_sequence_number() -> u32 {
     1 << 31 | std::process::id()
 }
 
-/// Returns a message. `parts` are the second header and the attributes.
+/// Encodes a request message. `parts` are the second header and the attributes.
 pub fn message(kind: u16, flags: i32, parts: &[&[u8]]) -> Vec<u8> {
     let body = parts.concat();
-    let length = (HEADER + body.len()) as u32;
+    let length = (HEADER_LEN + body.len()) as u32;
     let flags = (libc::NLM_F_REQUEST | flags) as u16;
-    let request = own_number().to_ne_bytes();
+    let sequence = own_sequence_number().to_ne_bytes();
     let length = length.to_ne_bytes();
     let kind = kind.to_ne_bytes();
     let flags = flags.to_ne_bytes();
-    [&length[..], &kind, &flags, &request, &[0; 4], &body].concat()
+    [&length[..], &kind, &flags, &sequence, &[0; 4], &body].concat()
 }
 
-/// Returns an attribute, padded for the next one.
+/// Encodes an attribute, with the padding that aligns the next attribute.
 pub fn attribute(number: u16, value: &[u8]) -> Vec<u8> {
     let length = (size_of::<nlattr>() + value.len()) as u16;
     let mut attribute = [&length.to_ne_bytes(), &number.to_ne_bytes(), value].concat();
@@ -223,12 +225,12 @@ pub(crate) fn attributes(mut list: &[u8]) -> impl Iterator<Item = (u16, &[u8])> 
     })
 }
 
-/// Returns the value of an attribute that is a number.
+/// Returns the value of a `u32` attribute.
 pub fn number(attributes: &[u8], number: u16) -> Option<u32> {
     bytes_at(value(attributes, number)?, 0).ok().map(u32::from_ne_bytes)
 }
 
-/// Returns N bytes from a position.
+/// Returns the `N` bytes at an offset.
 pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> {
     let found = bytes.get(at..).and_then(|rest| rest.first_chunk());
     Ok(*found.ok_or(ErrorKind::InvalidData)?)
@@ -277,17 +279,17 @@ impl TableMonitor {
     /// The kernel drops notifications when there are too many. That counts as a change.
     pub fn has_changed(&self, prefix: &str) -> io::Result<bool> {
         let mut has_changed = false;
-        let is_meant = |message: Answer<'_>| {
+        let is_foreign_change = |message: KernelMessage<'_>| {
             // The first attribute of every object is the name of its table.
             let table =
                 message.body.get(NFGENMSG_LEN..).and_then(|attributes| value(attributes, 1));
-            message.request != own_number()
+            message.sequence != own_sequence_number()
                 && table.is_some_and(|name| name.starts_with(prefix.as_bytes()))
         };
         loop {
             match self.0.receive() {
                 Ok(Some(datagram)) => {
-                    has_changed |= messages_in(&datagram).flatten().any(is_meant);
+                    has_changed |= messages_in(&datagram).flatten().any(is_foreign_change);
                 }
                 Ok(None) => return Ok(has_changed),
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => has_changed = true,
@@ -344,7 +346,7 @@ impl LinkMonitor {
             match self.0.receive() {
                 Ok(Some(datagram)) => {
                     links.extend(
-                        messages_in(&datagram).flatten().filter_map(|message| link(&message)),
+                        messages_in(&datagram).flatten().filter_map(|message| parse_link(&message)),
                     );
                 }
                 Ok(None) => return Ok(links),
@@ -412,17 +414,17 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
     use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET};
     /// `SKNLGRP_INET_UDP_DESTROY` and `SKNLGRP_INET6_UDP_DESTROY`, as a mask.
     const GROUPS: u32 = 1 << 1 | 1 << 3;
-    const PORT: u32 = (HEADER + offset_of!(InetDiagMsg, id.sport)) as u32;
+    const PORT: u32 = (HEADER_LEN + offset_of!(InetDiagMsg, id.sport)) as u32;
 
     let netlink = Netlink::sockets()?;
     // Filter by port in the kernel. Otherwise each DNS lookup on the host would cause a message
     // when it closes its socket.
-    let step = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
+    let instruction = |code: u32, jf, k| libc::sock_filter { code: code as u16, jt: 0, jf, k };
     let mut program = [
-        step(BPF_LD | BPF_H | BPF_ABS, 0, PORT),
-        step(BPF_JMP | BPF_JEQ | BPF_K, 1, port.into()),
-        step(BPF_RET | BPF_K, 0, u32::MAX),
-        step(BPF_RET | BPF_K, 0, 0),
+        instruction(BPF_LD | BPF_H | BPF_ABS, 0, PORT),
+        instruction(BPF_JMP | BPF_JEQ | BPF_K, 1, port.into()),
+        instruction(BPF_RET | BPF_K, 0, u32::MAX),
+        instruction(BPF_RET | BPF_K, 0, 0),
     ];
     let filter = libc::sock_fprog { len: program.len() as u16, filter: program.as_mut_ptr() };
     let socket = netlink.0.as_raw_fd();
@@ -436,7 +438,7 @@ pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
     Ok(netlink.0)
 }
 
-fn link(message: &Answer<'_>) -> Option<Link> {
+fn parse_link(message: &KernelMessage<'_>) -> Option<Link> {
     let is_gone = message.kind == i32::from(libc::RTM_DELLINK);
     let [family] = bytes_at(message.body, offset_of!(IfInfoMsg, family)).ok()?;
     // Accept only link messages with `AF_UNSPEC`. A bridge sends the same message types about its

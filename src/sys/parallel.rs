@@ -1,5 +1,5 @@
-//! Runs blocking work concurrently. A new thread has the network namespace of the thread that
-//! starts it.
+//! Runs blocking work concurrently. A new thread inherits the network namespace of the thread that
+//! spawns it.
 
 use std::sync::mpsc;
 use std::thread::{self, ScopedJoinHandle};
@@ -19,7 +19,8 @@ pub(crate) fn map<I: Send, T: Send>(
 }
 
 /// Runs `work` on a thread of its own. Returns `None` if that takes longer than `timeout`, as any
-/// access to a dead file server does. The thread is then left behind, and ends with the process.
+/// access to a dead file server does. The thread is then detached, and may run until the process
+/// exits.
 pub(crate) fn within<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> T + Send + 'static,

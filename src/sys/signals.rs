@@ -1,5 +1,5 @@
-//! Signal handling for a process that supervises a child in its place, or that must finish a change
-//! before it exits.
+//! Signal handling for a process that stands in for the child that it supervises, or that must
+//! finish a change before it exits.
 //!
 //! The signals are blocked instead of handled, so that a signal that arrives just before an exec is
 //! not lost.
@@ -21,7 +21,7 @@ pub(crate) struct Blocked(libc::sigset_t);
 
 impl Blocked {
     pub(crate) fn new(signals: impl IntoIterator<Item = Signal>) -> io::Result<Self> {
-        let set = set_of(signals);
+        let set = signal_set(signals);
         mask(libc::SIG_BLOCK, &set).map(|()| Self(set))
     }
 
@@ -73,12 +73,12 @@ pub(crate) fn exit_like(status: ExitStatus) -> ! {
 /// Terminates this process by a signal. PID 1 in a container cannot kill itself, so it exits with
 /// 128 plus the signal's number, as a shell would report.
 pub(crate) fn die_of(signal: Signal) -> ! {
-    let _ = mask(libc::SIG_UNBLOCK, &set_of([signal]));
+    let _ = mask(libc::SIG_UNBLOCK, &signal_set([signal]));
     let _ = rustix::process::kill_process(rustix::process::getpid(), signal);
     std::process::exit(128 + signal.as_raw())
 }
 
-fn set_of(signals: impl IntoIterator<Item = Signal>) -> libc::sigset_t {
+fn signal_set(signals: impl IntoIterator<Item = Signal>) -> libc::sigset_t {
     // SAFETY: on Linux, zeros are the empty set.
     let mut set = unsafe { std::mem::zeroed() };
     for signal in signals {

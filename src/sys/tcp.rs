@@ -13,7 +13,7 @@ use super::udp::{Family, LOW_PORT_FIX, set_fwmark};
 /// cookies).
 const BACKLOG: i32 = 1024;
 /// Maximum unsent bytes in a socket. More would delay the datagrams behind them.
-const UNSENT: libc::c_int = 32 << 10;
+const MAX_UNSENT_BYTES: libc::c_int = 32 << 10;
 
 /// Listens on a port for IPv4 and IPv6, in the network namespace of the calling thread. Accepted
 /// connections have the firewall mark, too.
@@ -72,13 +72,13 @@ pub fn open(family: Family, fwmark: u32) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Makes a connection send each datagram at once, and buffer few of them.
+/// Disables Nagle's algorithm on a connection, and limits its unsent bytes.
 ///
 /// # Errors
 /// The error of setsockopt(2).
 pub fn prepare(socket: BorrowedFd<'_>) -> io::Result<()> {
     set_option(socket, libc::IPPROTO_TCP, libc::TCP_NODELAY, 1)?;
-    set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT)
+    set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, MAX_UNSENT_BYTES)
 }
 
 /// Changes the firewall mark of the connections that a socket will accept.

@@ -40,7 +40,7 @@ impl TimedStream {
         Ok(stream)
     }
 
-    /// Moves the deadline to this long from now.
+    /// Resets the deadline to `timeout` from now.
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.deadline = Instant::now() + timeout;
     }
@@ -54,7 +54,7 @@ impl TimedStream {
         Ok((length > 0).then_some(u8::from_ne_bytes(byte)))
     }
 
-    /// Returns the socket, from which reads then wait forever, and the time that was left.
+    /// Returns the socket, with its read timeout cleared, and the time left until the deadline.
     pub(crate) fn into_socket(self) -> io::Result<(OwnedFd, Duration)> {
         set_socket_timeout(&self.socket, Timeout::Recv, None)?;
         Ok((self.socket, self.deadline.saturating_duration_since(Instant::now())))

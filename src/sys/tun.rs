@@ -1,8 +1,8 @@
-//! A TUN device: each read and write is one IP packet, or a large packet that stands for several of
-//! one flow.
+//! A TUN device: each read and write is one IP packet, or a GSO packet that coalesces several
+//! packets of one flow.
 //!
 //! Where the kernel supports it (IFF_VNET_HDR), a header before each packet says how to segment a
-//! large one, in both directions. This file opens or adopts the device; `overlay` sets addresses
+//! GSO packet, in both directions. This file opens or adopts the device; `overlay` sets addresses
 //! and routes. Descriptors are non-blocking and close on exec. The interface is deleted with its
 //! last descriptor, unless another process has made it persistent.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
@@ -34,7 +34,7 @@ pub struct Tun {
     fd: OwnedFd,
     name: String,
     /// True if a virtio header precedes each packet.
-    headers: bool,
+    has_vnet_header: bool,
     offload: Offload,
 }
 
@@ -48,8 +48,8 @@ pub const MAX_PARTS: usize = 64;
 pub use self::MAX_PARTS as MOST_PARTS;
 
 impl Tun {
-    /// Creates a TUN device in the namespace of the calling thread, or takes over a persistent one
-    /// that is free.
+    /// Creates a TUN device in the namespace of the calling thread, or attaches to an unused
+    /// persistent device.
     ///
     /// # Errors
     ///
@@ -66,9 +66,9 @@ impl Tun {
     ///
     /// Fails if the open file limit is reached.
     pub fn try_clone(&self) -> io::Result<Self> {
-        let Self { name, headers, offload, .. } = self;
+        let Self { name, has_vnet_header, offload, .. } = self;
         let fd = self.fd.try_clone()?;
-        Ok(Self { fd, name: name.clone(), headers: *headers, offload: *offload })
+        Ok(Self { fd, name: name.clone(), has_vnet_header: *has_vnet_header, offload: *offload })
     }
 
     /// Returns the current name of the interface.
@@ -118,9 +118,9 @@ impl Tun {
         }
         rustix::io::ioctl_fionbio(&fd, true)?;
         rustix::io::fcntl_setfd(&fd, FdFlags::CLOEXEC)?;
-        let headers = flags & libc::IFF_VNET_HDR != 0;
-        let offload = if headers { offload(fd.as_fd())? } else { Offload::None };
-        Ok(Self { fd, name, headers, offload })
+        let has_vnet_header = flags & libc::IFF_VNET_HDR != 0;
+        let offload = if has_vnet_header { offload(fd.as_fd())? } else { Offload::None };
+        Ok(Self { fd, name, has_vnet_header, offload })
     }
 
     /// Returns which packets may be coalesced before they are written to this device.
@@ -133,7 +133,7 @@ impl Tun {
         &self.name
     }
 
-    /// Reads one packet, or a large one that stands for several, and returns its length.
+    /// Reads one packet, which may be a GSO packet, and returns its length.
     ///
     /// The packet begins at [`HEADROOM`] in the buffer. A packet that does not fit is truncated; no
     /// packet is larger than 65,535 bytes.
@@ -142,14 +142,15 @@ impl Tun {
     ///
     /// `WouldBlock` if there is none; `EBADFD` once the interface is deleted.
     pub fn recv(&self, buffer: &mut [u8]) -> io::Result<(VnetHeader, usize)> {
-        let start = if self.headers { 0 } else { HEADROOM };
+        let start = if self.has_vnet_header { 0 } else { HEADROOM };
         let space = buffer.get_mut(start..).unwrap_or_default();
         let read = retry_on_intr(|| rustix::io::read(&self.fd, &mut *space))?;
-        let header = buffer.first_chunk().filter(|_| self.headers).map(VnetHeader::from_bytes);
+        let header =
+            buffer.first_chunk().filter(|_| self.has_vnet_header).map(VnetHeader::from_bytes);
         Ok((header.unwrap_or_default(), (start + read).saturating_sub(HEADROOM)))
     }
 
-    /// Writes one packet, or a large one that stands for several, to the local network stack.
+    /// Writes one packet, which may be a GSO packet, to the local network stack.
     ///
     /// Its parts are written back to back; those after the first [`MAX_PARTS`] are ignored.
     ///
@@ -163,7 +164,7 @@ impl Tun {
         parts: impl ExactSizeIterator<Item = &'a [u8]>,
     ) -> io::Result<()> {
         let header = header.to_bytes();
-        let header: &[u8] = if self.headers { &header } else { &[] };
+        let header: &[u8] = if self.has_vnet_header { &header } else { &[] };
         // For a single packet, avoid initializing the large array of slices that a coalesced packet
         // needs.
         if parts.len() <= 1 {
@@ -307,11 +308,11 @@ pub struct Owner {
 /// users are not visible.
 pub fn owner(name: &str) -> Option<Owner> {
     let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/net")).ok();
-    let own = namespace("self");
-    let ours = std::process::id();
+    let own_namespace = namespace("self");
+    let own_pid = std::process::id();
     let owners = fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| {
         let pid: u32 = entry.file_name().to_str()?.parse().ok()?;
-        if pid == ours {
+        if pid == own_pid {
             return None;
         }
         let mut descriptors = fs::read_dir(entry.path().join("fdinfo")).ok()?.flatten();
@@ -319,7 +320,7 @@ pub fn owner(name: &str) -> Option<Owner> {
             fs::read_to_string(descriptor.path()).is_ok_and(|info| names_interface(&info, name))
         })?;
         let command = fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
-        let here = namespace(&pid.to_string()) == own;
+        let here = namespace(&pid.to_string()) == own_namespace;
         Some(Owner { pid, command: command.trim_end().to_owned(), here })
     });
     owners.min_by_key(|owner| !owner.here)

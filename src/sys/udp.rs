@@ -34,7 +34,8 @@ const RECEIVE_BUFFER: libc::c_int = 8 << 20;
 /// slow uplink gossip queues behind everything in it.
 const SEND_BUFFER: libc::c_int = 2 << 20;
 
-/// Number of free ports to try when the port chosen for IPv4 is taken for IPv6.
+/// Number of ephemeral ports to try. The port that the kernel picks for IPv4 may be in use for
+/// IPv6.
 const PORT_ATTEMPTS: usize = 16;
 
 /// The fix for a privileged port.
@@ -153,10 +154,10 @@ impl Udp {
 
     /// Returns the sockets, each with its index for [`Udp::recv`].
     pub fn fds(&self) -> impl Iterator<Item = (usize, BorrowedFd<'_>)> {
-        (0..SOCKETS).filter_map(|index| Some((index, self.at(index)?.as_fd())))
+        (0..SOCKETS).filter_map(|index| Some((index, self.socket_at(index)?.as_fd())))
     }
 
-    fn at(&self, index: usize) -> Option<&OwnedFd> {
+    fn socket_at(&self, index: usize) -> Option<&OwnedFd> {
         match index {
             0 => self.v4.as_ref(),
             _ => self.v6.as_ref(),
@@ -186,7 +187,7 @@ impl Udp {
     /// # Errors
     /// The error of recvmsg(2), but not `WouldBlock`.
     pub fn recv<'a>(&self, index: usize, buffer: &'a mut [u8]) -> io::Result<Option<Received<'a>>> {
-        self.at(index).map_or(Ok(None), |socket| receive::receive(socket.as_fd(), buffer))
+        self.socket_at(index).map_or(Ok(None), |socket| receive::receive(socket.as_fd(), buffer))
     }
 
     /// Sends datagrams with one system call, or one by one where the path does not support that.
@@ -203,11 +204,12 @@ impl Udp {
     /// socket of the endpoint's family.
     pub fn send(&self, transmit: &Transmit<'_>) -> io::Result<Sent> {
         let Transmit { contents, segment_size, .. } = transmit;
-        match self.send_all(transmit) {
-            Err(error) if contents.len() > *segment_size && refuses_segmentation(&error) => {
+        match self.send_with_source_fallback(transmit) {
+            Err(error) if contents.len() > *segment_size && is_segmentation_error(&error) => {
                 let mut result = Ok(Sent::AsAsked);
                 for contents in transmit.datagrams() {
-                    result = result.and(self.send_all(&Transmit { contents, ..*transmit }));
+                    result = result
+                        .and(self.send_with_source_fallback(&Transmit { contents, ..*transmit }));
                 }
                 result
             }
@@ -215,12 +217,12 @@ impl Udp {
         }
     }
 
-    fn send_all(&self, transmit: &Transmit<'_>) -> io::Result<Sent> {
+    fn send_with_source_fallback(&self, transmit: &Transmit<'_>) -> io::Result<Sent> {
         let Some(socket) = self.fd(Family::of(&transmit.to.address)) else {
             return Err(io::ErrorKind::Unsupported.into());
         };
         match send_once(socket, transmit) {
-            Err(error) if transmit.to.source.is_some() && blames_source(&error) => {
+            Err(error) if transmit.to.source.is_some() && is_source_error(&error) => {
                 let to = Endpoint { source: None, ..transmit.to };
                 send_once(socket, &Transmit { to, ..*transmit }).map(|()| Sent::WithoutSource)
             }
@@ -282,14 +284,14 @@ fn prepare(fd: BorrowedFd<'_>, family: Family, fwmark: u32) -> io::Result<()> {
         Family::V6 => {
             set_option(fd, libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, 1)?;
             set_option(fd, libc::IPPROTO_IPV6, libc::IPV6_RECVTCLASS, 1)?;
-            let never = libc::IPV6_PMTUDISC_DONT;
-            set_option(fd, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, never)?;
+            let no_discovery = libc::IPV6_PMTUDISC_DONT;
+            set_option(fd, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, no_discovery)?;
         }
     }
-    // Receives several datagrams of one sender at once (since Linux 5.0); otherwise they are
-    // received one by one.
+    // GRO coalesces several datagrams of one sender (since Linux 5.0). If it is unavailable, they
+    // are received one by one.
     let _ = set_option(fd, libc::IPPROTO_UDP, libc::UDP_GRO, 1);
-    // The forced option ignores net.core.rmem_max, but needs CAP_NET_ADMIN. With a small buffer, a
+    // `SO_RCVBUFFORCE` ignores net.core.rmem_max, but needs CAP_NET_ADMIN. With a small buffer, a
     // burst may lose datagrams, which is no reason to fail.
     for (forced, plain, bytes) in [
         (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER),
@@ -368,7 +370,7 @@ fn empty_message() -> libc::msghdr {
 /// `EINVAL`: the address is gone (`ip_route_output_key_hash_rcu`, `ip6_datagram_send_ctl`);
 /// `ENODEV`: the interface of a link-local address is gone; the others: there is no route from this
 /// address, or the interface is down.
-fn blames_source(error: &io::Error) -> bool {
+fn is_source_error(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
         Some(
@@ -386,11 +388,11 @@ fn blames_source(error: &io::Error) -> bool {
 ///
 /// The interface has no checksum offload (`EIO`), or the path has a smaller MTU (`EINVAL`, since
 /// Linux 6.14 `EMSGSIZE`): `udp_send_skb` in net/ipv4/udp.c.
-fn refuses_segmentation(error: &io::Error) -> bool {
+fn is_segmentation_error(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE))
 }
 
-/// Sockets for asking the kernel about path MTUs. Setting a firewall mark needs `CAP_NET_ADMIN`, so
+/// Sockets for querying the kernel's path MTUs. Setting a firewall mark needs `CAP_NET_ADMIN`, so
 /// the parent opens the marked sockets for the worker.
 #[derive(Debug, Default)]
 pub struct Paths {
@@ -415,8 +417,8 @@ impl Paths {
         self.marked.iter().map(AsFd::as_fd)
     }
 
-    /// Returns the path MTU to an address, in bytes of IP packet, as the kernel knows it. No packet
-    /// is sent.
+    /// Returns the kernel's path MTU to an address, in bytes including the IP header. No packet is
+    /// sent.
     ///
     /// # Errors
     ///
@@ -426,8 +428,8 @@ impl Paths {
             socket.local_addr().is_ok_and(|local| local.is_ipv4() == to.is_ipv4())
         };
         match self.marked.iter().find(is_of_family) {
-            Some(socket) => ask_path_mtu(socket, to),
-            None => ask_path_mtu(&probe(Family::of(&to), 0)?, to),
+            Some(socket) => query_path_mtu(socket, to),
+            None => query_path_mtu(&probe(Family::of(&to), 0)?, to),
         }
     }
 }
@@ -440,7 +442,7 @@ fn probe(family: Family, fwmark: u32) -> io::Result<UdpSocket> {
     Ok(probe)
 }
 
-fn ask_path_mtu(probe: &UdpSocket, to: SocketAddr) -> io::Result<u32> {
+fn query_path_mtu(probe: &UdpSocket, to: SocketAddr) -> io::Result<u32> {
     probe.connect(to)?;
     let mtu = if to.is_ipv4() { sockopt::ip_mtu(probe) } else { sockopt::ipv6_mtu(probe) };
     Ok(mtu?)

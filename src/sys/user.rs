@@ -67,7 +67,8 @@ impl User {
         Some(Self { groups: accounts::gids_of(user).unwrap_or(found.groups), ..found })
     }
 
-    /// Returns a uid that has no account. Docker gives it the group 0, and so has its storage.
+    /// Returns the user for a uid that has no account. Docker runs such a user with gid 0, so its
+    /// storage belongs to that group too.
     fn without_account(uid: &str) -> Option<Self> {
         Some(Self { uid: parse_id(uid)?, gid: 0, groups: Vec::new(), home: "/".to_owned() })
     }
@@ -92,7 +93,8 @@ fn parse_id(text: &str) -> Option<u32> {
     text.parse().ok().filter(is_valid)
 }
 
-/// The kernel reads the highest id as "leave it unchanged", so the command would stay root.
+/// Returns true unless the id is `u32::MAX`. The kernel reads that as "leave the id unchanged", so
+/// the command would stay root.
 fn is_valid(id: &u32) -> bool {
     *id != u32::MAX
 }

@@ -17,7 +17,7 @@ use super::Landlock;
 use crate::sys::is_out_of_files;
 
 /// The reason why a rule was refused.
-type Refusal = Box<dyn Error + Send + Sync>;
+type RuleError = Box<dyn Error + Send + Sync>;
 
 /// The files that a process may open from now on.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ pub(super) fn restrict(files: &Files) -> io::Result<Landlock> {
     build(files).map_err(io::Error::other)
 }
 
-fn build(files: &Files) -> Result<Landlock, Refusal> {
+fn build(files: &Files) -> Result<Landlock, RuleError> {
     // Landlock's ABI 5 also covers truncation (since ABI 3) and ioctl on devices.
     let all = AccessFs::from_all(ABI::V5);
     let ruleset = Ruleset::default().set_compatibility(CompatLevel::BestEffort);
@@ -57,7 +57,7 @@ fn build(files: &Files) -> Result<Landlock, Refusal> {
     })
 }
 
-/// Prevents the calling thread, and what it starts later, from writing to files.
+/// Prevents the calling thread and its future threads and children from writing to files.
 ///
 /// # Errors
 ///
@@ -68,13 +68,13 @@ pub(super) fn restrict_writing() -> io::Result<()> {
         let rules = ruleset.handle_access(AccessFs::from_write(ABI::V5))?.create()?;
         let null = Path::new("/dev/null");
         allow(rules, null, AccessFs::WriteFile.into())?.restrict_self()?;
-        Ok::<_, Refusal>(())
+        Ok::<_, RuleError>(())
     };
     restrict().map_err(io::Error::other)
 }
 
-/// Prevents the calling thread, and what it starts later, from reading the files at or below some
-/// paths.
+/// Prevents the calling thread and its future threads and children from reading the files at or
+/// below some paths.
 ///
 /// Landlock has only allow rules, and NSS modules may read files anywhere. So in each ancestor
 /// directory of a hidden path, this allows all entries that do not lead to a hidden path.
@@ -104,13 +104,13 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
             let _ = (&mut rules).add_rule(PathBeneath::new(opened, AccessFs::ReadFile));
         }
         rules.restrict_self()?;
-        Ok::<_, Refusal>(())
+        Ok::<_, RuleError>(())
     };
     restrict().map_err(io::Error::other)
 }
 
-/// Restricts the calling thread, and what it starts later, to the Unix sockets at or below some
-/// paths. Linux can do this since 7.1, and deny abstract sockets since 6.12.
+/// Restricts the calling thread and its future threads and children to the Unix sockets at or below
+/// some paths. Linux can do this since 7.1, and deny abstract sockets since 6.12.
 ///
 /// # Errors
 ///
@@ -124,7 +124,7 @@ pub(super) fn restrict_sockets(allowed: &[&str]) -> io::Result<()> {
             rules = allow(rules, Path::new(path), AccessFs::ResolveUnix.into())?;
         }
         rules.restrict_self()?;
-        Ok::<_, Refusal>(())
+        Ok::<_, RuleError>(())
     };
     restrict().map_err(io::Error::other)
 }
@@ -137,7 +137,7 @@ fn allow(
     rules: RulesetCreated,
     path: &Path,
     access: BitFlags<AccessFs>,
-) -> Result<RulesetCreated, Refusal> {
+) -> Result<RulesetCreated, RuleError> {
     match PathFd::new(path) {
         Ok(opened) => Ok(rules.add_rule(PathBeneath::new(opened, access))?),
         Err(error) if is_out_of_files(&error) => Err(error.into()),

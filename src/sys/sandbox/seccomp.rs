@@ -34,9 +34,9 @@ const ARCHITECTURE: u32 = {
 };
 /// The number of `fchmodat2`, the first system call that is newer than the deny list. All calls
 /// from this number on are denied, which includes the x32 ABI.
-const FIRST_UNKNOWN: u32 = 452;
+const FIRST_UNKNOWN_CALL: u32 = 452;
 /// The first number of 32-bit ARM's private system calls, such as `set_tls`. They are exempt from
-/// [`FIRST_UNKNOWN`].
+/// [`FIRST_UNKNOWN_CALL`].
 const ARM_PRIVATE: u32 = 0x000f_0000;
 
 // The `libc` crate lacks these constants for some architectures. Their values are the same on all
@@ -72,7 +72,7 @@ const fn argument(index: u32) -> Word {
 }
 
 /// Restricts the calling thread, and the threads and processes that it starts. Returns false if the
-/// kernel has no filters.
+/// kernel does not support seccomp filters.
 ///
 /// With `is_isolated`, the process can also neither run a program nor reach a Unix socket.
 ///
@@ -86,12 +86,12 @@ pub(super) fn restrict(is_isolated: bool) -> io::Result<bool> {
     install(compile(&rules, None))
 }
 
-/// Like [`restrict`], but allows only [`COMPUTING`], reading standard input and writing standard
-/// output.
+/// Like [`restrict`], but allows only [`RUNTIME_CALLS`], reading standard input and writing
+/// standard output.
 pub(super) fn restrict_to_standard_streams() -> io::Result<bool> {
     let streams = [(libc::SYS_read, 0), (libc::SYS_write, 1)];
     let rules = streams.map(|(call, stream)| (call, vec![Condition::IsNot(argument(0), stream)]));
-    install(compile(&rules, Some(&[COMPUTING, &streams.map(|(call, _)| call)].concat())))
+    install(compile(&rules, Some(&[RUNTIME_CALLS, &streams.map(|(call, _)| call)].concat())))
 }
 
 fn install(mut program: Vec<sock_filter>) -> io::Result<bool> {
@@ -131,20 +131,23 @@ fn isolation_rules() -> [Rule; 4] {
     ]
 }
 
-/// Returns the rules against reaching other processes and root's files. `own` is the process id.
-fn common_rules(own: u32) -> Vec<Rule> {
+/// Returns the rules against reaching other processes and root's files.
+fn common_rules(own_pid: u32) -> Vec<Rule> {
     use Condition::{HasBit, Is, IsNot};
     let [first, second, third] = [0, 1, 2].map(argument);
-    let mut rules: Vec<Rule> = ALWAYS.iter().map(|&call| (call, Vec::new())).collect();
+    let mut rules: Vec<Rule> = ALWAYS_DENIED.iter().map(|&call| (call, Vec::new())).collect();
     // Allow signals only to our own PID, which C libraries need in order to abort. PID 0 is denied
     // too, because it means the whole process group.
     for call in [libc::SYS_kill, libc::SYS_tkill, libc::SYS_tgkill] {
-        rules.push((call, vec![IsNot(first, own)]));
+        rules.push((call, vec![IsNot(first, own_pid)]));
     }
     // Deny changing the limits of another process (PID 0 is the caller). Reading them is allowed:
     // then the third argument, the pointer to the new limits, is null in both of its halves.
     for half in [third, Word(third.0 + 4)] {
-        rules.push((libc::SYS_prlimit64, vec![IsNot(first, 0), IsNot(first, own), IsNot(half, 0)]));
+        rules.push((
+            libc::SYS_prlimit64,
+            vec![IsNot(first, 0), IsNot(first, own_pid), IsNot(half, 0)],
+        ));
     }
     rules.push((libc::SYS_sched_setattr, vec![IsNot(first, 0)]));
     // Deny signal-driven I/O, with which the kernel would signal another process for us: the owner
@@ -156,19 +159,19 @@ fn common_rules(own: u32) -> Vec<Rule> {
         let is_async = HasBit(third, libc::O_ASYNC as u32);
         rules.push((call, vec![Is(second, libc::F_SETFL as u32), is_async]));
     }
-    let for_owner = [FIOSETOWN, SIOCSPGRP, libc::FIOASYNC as u32];
+    let async_io_ioctls = [FIOSETOWN, SIOCSPGRP, libc::FIOASYNC as u32];
     // These ioctls could inject input or signals into the terminal from which root has started
     // hushwire.
-    let for_terminal = [libc::TIOCSTI, libc::TIOCLINUX, libc::TIOCSPGRP, libc::TIOCSWINSZ];
-    let for_terminal = for_terminal.map(|request| request as u32);
-    for request in for_owner.into_iter().chain(for_terminal).chain([TIOCSIG]) {
+    let terminal_ioctls = [libc::TIOCSTI, libc::TIOCLINUX, libc::TIOCSPGRP, libc::TIOCSWINSZ];
+    let terminal_ioctls = terminal_ioctls.map(|request| request as u32);
+    for request in async_io_ioctls.into_iter().chain(terminal_ioctls).chain([TIOCSIG]) {
         rules.push((libc::SYS_ioctl, vec![Is(second, request)]));
     }
     rules
 }
 
 /// The calls that glibc, musl and std need to manage memory, to abort and to exit.
-const COMPUTING: &[c_long] = &[
+const RUNTIME_CALLS: &[c_long] = &[
     libc::SYS_brk,
     #[cfg(not(target_arch = "arm"))]
     libc::SYS_mmap,
@@ -193,7 +196,7 @@ const FCNTL: &[c_long] = &[
     libc::SYS_fcntl64,
 ];
 
-const ALWAYS: &[c_long] = &[
+const ALWAYS_DENIED: &[c_long] = &[
     // Operations that are submitted through io_uring bypass seccomp.
     libc::SYS_io_uring_setup,
     libc::SYS_io_uring_enter,
@@ -256,14 +259,15 @@ const ALWAYS: &[c_long] = &[
     libc::SYS_truncate,
 ];
 
-/// Compiles the rules to a classic BPF program. `only` is an optional allow list: all calls outside
-/// it are denied too.
-fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
+/// Compiles the rules to a classic BPF program. Calls outside `allow_list`, if there is one, are
+/// denied too.
+fn compile(rules: &[Rule], allow_list: Option<&[c_long]>) -> Vec<sock_filter> {
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |Word(offset)| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
-    // `yes` and `no` are the numbers of instructions to skip.
-    let jump =
-        |test, value, yes, no| instruction(libc::BPF_JMP | test | libc::BPF_K, value, yes, no);
+    // `if_true` and `if_false` are the numbers of instructions to skip.
+    let jump = |test, value, if_true, if_false| {
+        instruction(libc::BPF_JMP | test | libc::BPF_K, value, if_true, if_false)
+    };
     let end = |action| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
     let deny = end(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32);
 
@@ -271,13 +275,13 @@ fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
     if cfg!(target_arch = "arm") {
         program.push(jump(libc::BPF_JGE, ARM_PRIVATE, 2, 0));
     }
-    program.extend([jump(libc::BPF_JGE, FIRST_UNKNOWN, 0, 1), deny]);
+    program.extend([jump(libc::BPF_JGE, FIRST_UNKNOWN_CALL, 0, 1), deny]);
     for (call, conditions) in rules {
         let mut block = Vec::new();
-        for (done, condition) in conditions.iter().enumerate() {
+        for (index, condition) in conditions.iter().enumerate() {
             // If a condition does not hold, jump over the rule's remaining conditions and its
             // `deny`.
-            let skip = 2 * (conditions.len() - done) as u8 - 1;
+            let skip = 2 * (conditions.len() - index) as u8 - 1;
             block.extend(match *condition {
                 Condition::Is(word, value) => [load(word), jump(libc::BPF_JEQ, value, 0, skip)],
                 Condition::IsNot(word, value) => [load(word), jump(libc::BPF_JEQ, value, skip, 0)],
@@ -290,10 +294,10 @@ fn compile(rules: &[Rule], only: Option<&[c_long]>) -> Vec<sock_filter> {
         program.extend(block);
     }
     let allow = end(libc::SECCOMP_RET_ALLOW);
-    for call in only.unwrap_or_default() {
+    for call in allow_list.unwrap_or_default() {
         program.extend([jump(libc::BPF_JEQ, *call as u32, 0, 1), allow]);
     }
-    program.push(if only.is_some() { deny } else { allow });
+    program.push(if allow_list.is_some() { deny } else { allow });
     program
 }
 

@@ -31,7 +31,8 @@ pub(crate) fn is_untrusted(pid: i32) -> bool {
         Ok(limit.rlim_max)
     };
     match hard_limit(pid) {
-        // If our own limit is 0 too, it is no mark: an operator has set it for all processes.
+        // If our own limit is 0 too, the limit is not our mark: an operator has set it for all
+        // processes.
         Ok(limit) => limit == 0 && hard_limit(0).is_ok_and(|own| own != 0),
         // `ESRCH` means that the process has exited. `EPERM` means that it belongs to another user,
         // and so is not the resolver.
