@@ -52,7 +52,8 @@ impl<'a> Context<'a> {
 /// Defines [`Cause`] from rows of `Variant = label, rank, manual section, advice { message, fix,
 /// trouble }`.
 ///
-/// The fix is a host's. A row names an [`Advice`] if another deployment needs other words.
+/// The fix is written for a host. A row names an [`Advice`] if another deployment needs a different
+/// fix.
 ///
 /// The texts are format strings, so the compiler checks their placeholders. If there is a detail,
 /// the text after `+` is appended to the message, or `with_detail` replaces the message.
@@ -133,7 +134,7 @@ macro_rules! causes {
                 }
             }
 
-            /// Returns what the operator should do, and on which machine.
+            /// Returns the fix: what the operator should do, and on which machine.
             pub(crate) fn fix(self, context: Context<'_>) -> String {
                 let Context { machine: $machine, peer: $peer, detail: $detail } = context;
                 match self { $(Self::$name => format!($fix),)+ }
@@ -522,7 +523,7 @@ causes! {
             Grafana, these are ha_peers and ha_advertise_address",
     }
 
-    // Warnings: what makes a complete cluster notify twice or late.
+    // Warnings about duplicate or late notifications in a complete cluster.
     FailedPeers = "failed_peers", Identified, "Stale member" {
         message: "it counts {detail} as failed, although no member is missing there",
         fix: "this ends by itself: within 10 minutes with the launcher's timers, else after --cluster.reconnect-timeout, \
@@ -573,7 +574,7 @@ causes! {
             Alertmanager may have been compromised, rotate the key",
     }
 
-    // A neighbour of Alertmanager.
+    // A conflict with another program.
     PortInUse = "port_in_use", Identified, "Gossip port" {
         message: "{detail}, so the gossip port is not free for the overlay",
         fix: "set `[gossip] port` to a port that is free on all machines, allow it in [filter] \
@@ -659,7 +660,7 @@ causes! {
         fix: "enable that unit",
     }
 
-    // Warnings about gossip that works, and has lost its margin.
+    // Warnings about gossip that still works, but is degraded.
     UsingFallback = "using_fallback", Identified, "TCP fallback" {
         message: "up by TCP, because {detail}",
         fix: "let UDP pass",

@@ -1,7 +1,7 @@
 //! How hushwire is deployed on this machine, and the advice that depends on that.
 //!
-//! `cli/detect.rs` finds the [`Deployment`] once for each process, and passes it down. [`Advice`]
-//! has the words for each deployment.
+//! `cli/detect.rs` detects the [`Deployment`] once per process, and passes it down. [`Advice`] has
+//! the fixes for each deployment.
 
 mod advice;
 pub(crate) mod platform;
@@ -29,8 +29,8 @@ pub(crate) enum Deployment {
     Sidecar,
     /// Kubernetes, where there is no shell, no systemd and no file to edit.
     Pod(Pod),
-    /// A user of the library has called. It gets a host's advice, but `doctor` does not inspect the
-    /// host's containers.
+    /// hushwire is used as a library. The advice is the same as on a host, but `doctor` does not
+    /// inspect the host's containers.
     #[default]
     Unknown,
 }

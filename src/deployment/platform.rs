@@ -26,8 +26,7 @@ impl Platform {
     /// Reads the name that a container manager passes to PID 1
     /// (<https://systemd.io/CONTAINER_INTERFACE>).
     pub(crate) fn detect() -> Self {
-        // Try systemd's copy of the value first, because only root can read the environment of PID
-        // 1.
+        // Try systemd's copy of the value first, because only root can read PID 1's environment.
         let manager = fs::read_to_string("/run/systemd/container").ok().or_else(|| {
             let environment = fs::read("/proc/1/environ").ok()?;
             let mut variables = environment.split(|byte| *byte == 0);
@@ -59,7 +58,7 @@ impl Platform {
         }
     }
 
-    /// Returns how to get `CAP_NET_ADMIN`. `is_root` says that the process runs as root already.
+    /// Returns how to get `CAP_NET_ADMIN`. `is_root` is true if the process already runs as root.
     pub(crate) fn net_admin_fix(self, is_root: bool) -> String {
         let (as_root, or_as_root) =
             if is_root { ("", "") } else { ("run as root, and ", "run as root, or ") };
