@@ -37,7 +37,7 @@ use crate::doctor::judge::launcher;
 use crate::health::status::{InterfaceStatus, Status};
 use crate::sys::parallel;
 
-/// The time that an Alertmanager which has just started gets to open its API.
+/// How long to wait for a newly started Alertmanager to open its API.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 const STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -59,8 +59,8 @@ pub(super) fn inspect(
         None => {
             found.launch = launch(facts);
             found.other_containers = other_containers(facts, &status.interface);
-            // Without the namespace, the probes of routes, other gossip ports and stray members
-            // are skipped, which must not go unreported.
+            // Test whether the namespace can be entered. If it cannot, the probes of routes, other
+            // gossip ports and stray members are skipped, and we must report that.
             if status.interface.attached { netns.inside(|| ()) } else { Ok(()) }
         }
     };
@@ -71,8 +71,8 @@ pub(super) fn inspect(
     (found, process)
 }
 
-/// Returns what the launcher has done, if it has not put an Alertmanager of this network namespace
-/// on the overlay.
+/// Returns the launcher's outcome if it did not put this network namespace's Alertmanager on the
+/// overlay.
 pub(super) fn launch(facts: &Facts) -> Option<Launch> {
     // Search the containers too, unless the member is known to be in this namespace. The launcher
     // may have refused a step precisely because its container is not on the overlay's network.
@@ -89,7 +89,7 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
         .filter(|process| process.is_in_this_namespace() && process.wrapper_advice().is_none());
     direct.find_map(|process| match process.launch_mode()? {
         LaunchMode::Alone => {
-            // Unless a launcher is its parent, nothing will restart it.
+            // Nothing will restart this Alertmanager unless its parent is a launcher.
             let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
             let needs_fix = facts.deployment.is_host() && !is_supervised;
             Some(Launch::Alone { fix: needs_fix.then(attach::explain).flatten() })
@@ -99,7 +99,7 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
     })
 }
 
-/// Queries the member wherever it gossips. `process` is the member's, if that is visible.
+/// Queries the member wherever it gossips. `process` is the member's process, if visible.
 pub(super) fn elsewhere(
     facts: &Facts,
     config: &Config,
@@ -124,7 +124,7 @@ pub(super) fn elsewhere(
     }
 }
 
-/// Returns the containers that gossip without the launcher, while none has the interface.
+/// Returns the containers that gossip without the launcher, while no container has the interface.
 fn other_containers(facts: &Facts, interface: &InterfaceStatus) -> Vec<String> {
     if !facts.awaits_container(is_driver(interface)) {
         return Vec::new();
@@ -158,7 +158,7 @@ struct NetnsObservations {
     label: String,
     listed: Result<Alive, Error>,
     launch: Option<Launch>,
-    /// Another program that has the gossip port.
+    /// Another program that holds the gossip port.
     holder: Option<PortHolder>,
 }
 
@@ -231,7 +231,8 @@ impl<'a> Inspector<'a> {
             self.gossip_sockets(inside).into_iter().partition(|socket| self.is_in_overlay(socket));
         let is_listening = on_overlay.iter().any(|socket| socket.address.port() == self.own.port());
 
-        // A member that is in order needs no advice about its unit, which is slow to get.
+        // Skip the slow search for the unit if the member listens only on the overlay, because no
+        // advice is needed then.
         let deployment = &self.facts.deployment;
         let starter = if is_listening && outside.is_empty() {
             let container =
@@ -345,7 +346,8 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
         memberlist::state_size(own, &flags.label(), STATE_TIMEOUT)
     };
 
-    // A program in between, such as sudo, may have cleared the launcher's variable.
+    // Check the ancestors too: a wrapper such as sudo may have cleared the launcher's environment
+    // variable.
     let has_launcher = |process| {
         successors(Some(process), Process::parent).any(|process| process.launch_mode().is_some())
     };

@@ -30,7 +30,7 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
 
     let has_name = interface.is_some_and(|running| running.name == *name);
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
-    // systemd holds the TUN and the UDP sockets between two starts of the service, which is no
+    // systemd holds the TUN and the UDP sockets between two starts of the service, which is not a
     // conflict.
     let is_held_by_systemd = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
 

@@ -1,4 +1,4 @@
-//! Inspects a host's containers, and the service that must enter one.
+//! Inspects a host's containers, and the hushwire service that must enter a container's namespace.
 //!
 //! It reads the definitions of containers from Docker, and sends no request to a container.
 
@@ -24,10 +24,10 @@ use crate::health::warning::{Kind, Warning};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
 
-/// The time for all requests to Docker.
+/// Total timeout for all requests to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Inspects the service and the containers. `is_missing` says that the interface or the member's
+/// Inspects the service and the containers. `is_missing` is true if the interface or the member's
 /// gossip port is missing.
 pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Containers {
     let mut found = Containers::default();
@@ -179,7 +179,7 @@ fn shares_netns(container: &Inspected, other: &Details) -> bool {
     container.process.zip(other).is_some_and(|(process, other)| process.shares_netns(other))
 }
 
-/// Returns the member's configuration file if it is the example of the stock image.
+/// Returns the member's configuration file if it is the stock image's unmodified example.
 fn example_configuration(member: &Inspected, docker: &Docker<'_>) -> Option<PathBuf> {
     let details = &member.details;
     let is_stock = ["prom/alertmanager", "prometheus/alertmanager"]

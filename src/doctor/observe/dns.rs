@@ -1,4 +1,4 @@
-//! Resolves the name of an endpoint, within the time that a check may take.
+//! Resolves an endpoint's host name, with a timeout that is short enough for a check.
 
 use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;

@@ -19,9 +19,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ICMP_ERROR_INTERVAL: Duration = Duration::from_millis(100);
 const ICMP_ERROR_ATTEMPTS: usize = 25;
 
-/// Returns for each UDP endpoint of a silent peer why it is silent, if this machine can tell.
+/// Returns the fault of each UDP endpoint of a silent peer, if this machine can detect one.
 ///
-/// `is_running` says that a third machine receives from the peer.
+/// `is_running` is true if a third machine receives datagrams from the peer.
 pub(super) fn probe_silent(
     facts: &Facts,
     peer: &PeerStatus,
@@ -125,8 +125,9 @@ fn probe_silent_endpoint(
         return Some(Fault::InOverlay { endpoint, ip });
     }
 
-    // Probe for "port unreachable" only if the peer is not known to be running. Otherwise that
-    // error comes from a firewall, which the machines' reports locate better.
+    // Probe for "port unreachable" only if the peer is not known to be running. For a running peer,
+    // that error comes from a firewall, and the machines' reports locate the firewall better than
+    // this probe.
     probe_local_firewall(address).or_else(|| {
         (!is_running && is_port_unreachable(address)).then_some(Fault::PortUnreachable(address))
     })

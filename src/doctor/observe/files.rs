@@ -21,11 +21,11 @@ use crate::sys::{accounts, file, parallel};
 
 const CREATE_FILES: Permission = Permission::WRITE_OK.union(Permission::EXEC_OK);
 
-/// The time for a probe that touches a file system. It is long enough for a busy machine.
+/// Timeout for a probe that touches a file system. It is long enough for a busy machine.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Inspects the files of a service or a container from its host. `mounts` are those of its
-/// container, as far as Docker has listed them.
+/// Inspects the files of a service or a container from its host. `mounts` are the container's
+/// mounts, if Docker has listed any.
 pub(super) fn of_attached(member: Process, mounts: &[Mount]) -> Files {
     inspect(&MemberFiles::of(member), mounts, attached_access)
 }
@@ -94,8 +94,9 @@ fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option
     let root = files.open(Path::new("/"))?;
     let directory = files.open(Path::new("."))?;
 
-    // access(2) honours capabilities only for root, and those of another user namespace apply only
-    // to its own files. If we have to leave them out, a denial proves nothing.
+    // access(2) honours capabilities only for root, and capabilities in another user namespace
+    // apply only to that namespace's files. If we have to probe without the member's capabilities,
+    // a denial proves nothing.
     let held = member.capabilities()?;
     let is_root = member.uid() == Some(0) && !member.is_in_other_userns();
     let assumed = if is_root { held } else { CapabilitySet::empty() };
@@ -119,7 +120,8 @@ fn describe_denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Acc
     let uid = member.uid()?;
     let path = member.absolute(path)?;
     let on_host = match member.other_container() {
-        // Name no path below a mount, where the container could have put a symbolic link.
+        // Report a host path only for the mount point itself. Below it, the container could have
+        // planted a symbolic link.
         Some(_) => {
             mounts.iter().find(|mount| mount.destination == path).map(|mount| mount.source.clone())
         }
@@ -134,7 +136,8 @@ fn describe_denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Acc
 /// A bind mount of a single file keeps the old file when `sed -i`, git or Ansible put a new one in
 /// its place. A reload then succeeds, and changes nothing.
 fn is_replaced(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> bool {
-    // The kernel does not mark the mount if the old file was kept as a backup.
+    // Compare the contents too: the kernel does not mark the mount as deleted if the old file was
+    // kept as a backup.
     let differs_from_source = |mount: &Mount| {
         let read = |path: &Path| file::read(path, file::MAX_LEN).ok();
         let both = read(&mount.source).zip(read(&files.member.locate(path)));

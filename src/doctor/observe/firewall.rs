@@ -14,7 +14,8 @@ use crate::doctor::facts::ruleset::{Direction, Ruleset};
 use crate::health::status::Status;
 use crate::sys::command;
 
-/// Interval and number of polls. They outlast the 7 s between two rounds of ingress probes.
+/// Interval and number of polls. In total, they last longer than the 7 s between two rounds of
+/// ingress probes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const POLLS: usize = 32;
 
@@ -73,7 +74,8 @@ struct IptablesListing {
 
 impl Listings {
     fn read(is_ipv4: bool) -> Self {
-        // The plain command is one of two back ends, and the other may have rules too.
+        // The unsuffixed command uses either the legacy or the nft back end. The other back end may
+        // have rules too.
         let plain = if is_ipv4 { "iptables" } else { "ip6tables" };
         let other_back_end =
             if output(plain, &["--version"]).contains("legacy") { "nft" } else { "legacy" };
@@ -101,7 +103,7 @@ impl Listings {
     }
 }
 
-/// Returns ufw or firewalld, if one is active. An error only means that it is not installed.
+/// Returns ufw or firewalld, if one is active. An error only means that the tool is not installed.
 fn front_end(direction: Direction) -> Option<Tool> {
     let read = |name| fs::read_to_string(format!("/etc/ufw/{name}")).unwrap_or_default();
     if read("ufw.conf").lines().any(|line| line.trim().eq_ignore_ascii_case("enabled=yes")) {
@@ -147,7 +149,7 @@ fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Fir
     drops.then_some(Firewall { tool: Tool::Iptables(command), denies_by_default })
 }
 
-/// Returns true if the filter has refused inbound packets, and refuses more by the next probe.
+/// Returns true if the filter's count of refused inbound packets is nonzero and still rising.
 fn keeps_refusing(status: &Status) -> bool {
     let before = status.interface.refused.incoming;
     if before == 0 {
@@ -156,7 +158,7 @@ fn keeps_refusing(status: &Status) -> bool {
 
     for _ in 0..POLLS {
         thread::sleep(POLL_INTERVAL);
-        // hushwire may be reloading, and responds to a later poll.
+        // Ignore errors: hushwire may be reloading, and will respond to a later poll.
         if let Ok(now) = fetch_status(&status.interface.name)
             && now.interface.refused.incoming > before
         {
@@ -166,7 +168,7 @@ fn keeps_refusing(status: &Status) -> bool {
     false
 }
 
-/// Returns a tool's output, which is empty without the tool or the privileges.
+/// Returns a tool's output, which is empty if the tool is missing or we lack the privileges.
 pub(super) fn output(tool: &str, arguments: &[&str]) -> String {
     let output = command::output(tool, arguments);
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()

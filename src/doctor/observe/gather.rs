@@ -34,8 +34,8 @@ pub(crate) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// Reads the status and the configuration. Also returns the keys in the files of that
-    /// configuration.
+    /// Reads the status and the configuration. Also returns the keys from the configuration's key
+    /// files.
     ///
     /// # Errors
     /// Fails if this user may not query the running hushwire. Any other error is recorded in the
@@ -98,11 +98,12 @@ pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option
     let last_good = LastKnownGood::of(config, state_directory);
     let is_hung = |path: &PathBuf| {
         let path = path.clone();
-        // Unlike a file's attributes, this is never cached, and it does not drain a pipe.
+        // Use statfs(2): unlike a file's attributes, its result is never cached, and unlike a read,
+        // it does not drain a pipe.
         parallel::within(files::TIMEOUT, move || rustix::fs::statfs(&path).is_ok()).is_none()
     };
     let own = [config, last_good.path()].map(Path::to_owned);
-    // A pipe can be read only once.
+    // Look for key files only if the configuration is a regular file: a pipe can be read only once.
     let keys = || config.is_file().then(|| key_files(config)).into_iter().flatten();
     own.into_iter().find(is_hung).or_else(|| keys().find(is_hung))
 }

@@ -1,4 +1,4 @@
-//! Probes the gossip with the healthy peers: their distance, their membership, and UDP.
+//! Probes the gossip with the healthy peers: their latency, their membership, and UDP.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -48,7 +48,7 @@ pub(super) fn probe(
     gossip
 }
 
-/// Returns the most distant peer, if a round trip takes longer than Alertmanager's probes wait.
+/// Returns the peer with the longest round trip, if that exceeds Alertmanager's probe timeout.
 fn slow_peer(
     facts: &Facts,
     netns: &OverlayNetns,
@@ -126,7 +126,7 @@ fn roll_call(
     roll_call
 }
 
-/// Requests the state of the local member, and of one that it does not list.
+/// Requests the state of the local member, and of a remote member that is missing from its list.
 fn probe_missing(member: &Member, name: String, address: SocketAddr) -> Missing {
     let here = request_state(member.own, &member.label);
     let there = request_state(address, &member.label);
@@ -148,7 +148,7 @@ fn request_state(address: SocketAddr, label: &str) -> Response {
     }
 }
 
-/// Probes each further gossip port that has a member on this machine.
+/// Probes each additional gossip port that has a member on this machine.
 fn other_ports(
     facts: &Facts,
     config: &Config,

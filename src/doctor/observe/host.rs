@@ -70,7 +70,7 @@ pub(super) fn running(facts: &Facts, status: &Status, keys: Option<&Keys>) -> Ho
             Drift::detect(status, facts.last_good_path.parent()).map(|drift| drift.revoked);
         host.preshared_keys =
             keys.map(|keys| compare_preshared_keys(facts, status, keys)).unwrap_or_default();
-        // Beside `hushwire run`, the package's unit may be installed, but must stay disabled.
+        // With `hushwire run`, the package's unit may be installed, but must stay disabled.
         if !facts.deployment.is_run() {
             host.disabled_unit =
                 Unit::find(&running.path).filter(Unit::is_disabled).map(|unit| unit.name);
@@ -93,7 +93,7 @@ pub(super) fn is_driver(interface: &InterfaceStatus) -> bool {
     interface.netns.is_none() && Path::new(SOCKET).exists()
 }
 
-/// Returns the disabled sysctls that forwarding to the networks behind this machine needs.
+/// Returns the sysctls that are off but are needed to forward to the networks behind this machine.
 pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
     // The interface may be in a namespace with other settings.
     if interface.netns.is_some() {
@@ -132,7 +132,8 @@ fn unreadable_table(error: overlay::Error) -> Table {
 
 fn compare_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> PresharedKeys {
     let Some(config) = &facts.config else { return PresharedKeys::Current };
-    // The reply has the private key too, so request it only if there is something to compare.
+    // The response contains the private key too, so request it only if there is something to
+    // compare.
     if keys.preshared.iter().chain(keys.standby.values()).all(Option::is_none) {
         return PresharedKeys::Current;
     }

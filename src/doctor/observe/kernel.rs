@@ -35,7 +35,7 @@ const NSTAT_COUNTERS: &[(&str, Cause, Scope)] = &[
     ("XfrmOutNoStates", Cause::IpsecPolicy, Scope::Any),
 ];
 
-/// The packets that a counter can count.
+/// The direction of the packets that a counter covers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
     Any,
@@ -52,7 +52,7 @@ struct Counter {
 }
 
 impl Counter {
-    /// Returns true if the drops that it counts can be why the tunnel to a peer fails.
+    /// Returns true if this counter's drops could explain why the tunnel to a peer fails.
     fn may_affect(&self, peer: &PeerStatus) -> bool {
         // `Deaf` means that the peer's datagrams do reach us, so inbound drops cannot be the cause.
         let is_refuted = self.scope == Scope::Inbound && peer.trouble == Some(Trouble::Deaf);
@@ -177,7 +177,7 @@ fn parse_counters(text: &str) -> BTreeMap<String, u64> {
         };
 
         for (name, number) in names.split_whitespace().zip(numbers.split_whitespace()) {
-            // Settings such as `MaxConn` can be negative, and are no counters.
+            // Settings such as `MaxConn` can be negative, and are not counters.
             if let Ok(number) = number.parse() {
                 values.insert(format!("{prefix}{name}"), number);
             }

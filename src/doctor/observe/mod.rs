@@ -1,4 +1,4 @@
-//! Reads the machine, and returns what it has seen as plain data. It changes nothing, and decides
+//! Probes the machine, and returns the observations as plain data. It changes nothing, and decides
 //! only which probe to run next.
 
 mod alertmanager;
@@ -40,7 +40,7 @@ use crate::sys::command;
 use crate::sys::parallel::join;
 use kernel::DropCounters;
 
-/// Runs all probes that apply. `keys` are those in the files of `facts.config`.
+/// Runs all probes that apply. `keys` come from the key files of `facts.config`.
 pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
     let mut seen = match &facts.daemon {
         Ok(daemon) => running(facts, daemon, keys),
@@ -49,7 +49,7 @@ pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
     seen.supervisor = supervisor::inspect(facts, &seen.alertmanager);
     seen.hung_programs = command::hung_programs();
     if seen.hung_programs.iter().any(|program| program == "systemctl") {
-        // Its silence is no evidence that a unit is missing.
+        // A timeout of systemctl does not prove that a unit is missing.
         seen.startup = Startup::Unknown;
     }
     seen
@@ -90,7 +90,8 @@ fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> Observat
     let is_missing = !status.interface.attached || alertmanager.is_missing();
     let containers = containers::inspect(facts, is_missing);
 
-    // `hushwire run` has its own probes of the files. A sidecar cannot see them.
+    // Probe the files only on a host. `supervisor::inspect` probes them for `hushwire run`, and a
+    // sidecar cannot see them.
     if facts.deployment.is_host()
         && let Some(process) = process
         && let Some(State::Listening(listening)) =
@@ -105,8 +106,8 @@ fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> Observat
     seen
 }
 
-/// Finds the member wherever it gossips, and what starts it. `process` is the member's, if that
-/// listens on the overlay.
+/// Finds the member wherever it gossips, and what starts it. `process` is the member's process, if
+/// the member listens on the overlay.
 fn inspect_process(facts: &Facts, process: Option<Process>, seen: &mut Observations) {
     let Some(config) = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)
     else {

@@ -104,7 +104,8 @@ impl Prober<'_> {
     fn probe_up(&self, peer: &PeerStatus, address: Option<IpAddr>) -> Tunnel {
         let spare_faults = endpoints::probe_spare(peer);
 
-        // Without its interface, a peer answers no probe. The reports already name that.
+        // A peer without its interface cannot answer probes, and its report already shows that
+        // problem.
         let has_interface = self.view.direct_report(peer).is_none_or(|report| report.attached);
         let Some(address) = address.filter(|_| has_interface) else {
             return Tunnel::Up { spare_faults, traffic: None };
@@ -141,7 +142,7 @@ impl Prober<'_> {
         match self.netns.inside(|| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)) {
             Ok(Ok(_)) => GossipPort::Open,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => GossipPort::Closed,
-            // A firewall that rejects answers with an ICMP error, such as "host prohibited".
+            // A firewall's reject rule responds with an ICMP error, such as "host prohibited".
             Ok(Err(_)) => GossipPort::Dropped,
             Err(_) => GossipPort::Unknown,
         }
@@ -161,8 +162,7 @@ impl Prober<'_> {
         self.status.symptom(peer).map(|symptom| symptom.cause)
     }
 
-    /// Returns true if the tunnel to a peer is up, and nothing is known to drop all that it
-    /// carries.
+    /// Returns true if the tunnel to a peer is up, and no known fault drops all of its packets.
     fn carries_packets(&self, peer: &PeerStatus) -> bool {
         peer.up && matches!(self.cause(peer), None | Some(Cause::ConnectionsUnanswered))
     }
@@ -178,7 +178,7 @@ impl Prober<'_> {
         self.refetch(peer).is_some_and(|now| now.last_heard > Some(self.status.time))
     }
 
-    /// Returns the present status of a peer; `None` if hushwire has stopped or lost the peer since.
+    /// Fetches a peer's current status; `None` if hushwire has stopped or no longer has this peer.
     fn refetch(&self, peer: &PeerStatus) -> Option<PeerStatus> {
         let peers = fetch_status(&self.facts.interface).ok()?.peers;
         peers.into_iter().find(|now| now.public_key == peer.public_key)

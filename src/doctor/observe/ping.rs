@@ -11,7 +11,7 @@ use crate::doctor::facts::tunnels::{PING_COUNT, Replies};
 use crate::sys::parallel;
 
 const INTERVAL: Duration = Duration::from_millis(30);
-/// The time for replies after the last request.
+/// How long to wait for replies after the last request.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The minimum number of round trips for a median.
 const MIN_SAMPLES: usize = 3;

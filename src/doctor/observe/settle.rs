@@ -1,4 +1,4 @@
-//! Waits for tunnels that are starting, so that the checks do not take a start for a failure.
+//! Waits for tunnels that are starting, so that the checks do not mistake startup for a failure.
 
 use std::thread::sleep;
 use std::time::Duration;

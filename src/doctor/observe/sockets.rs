@@ -1,5 +1,5 @@
 //! Finds the sockets on a gossip port that belong to this machine's member, or may forward to it.
-//! Those of other clusters and of unrelated programs are left out.
+//! Sockets of other clusters and of unrelated programs are left out.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::alertmanager::observe::listeners::Listener;
 use crate::config::model::Config;
 use crate::overlay;
 
-/// The time that another gossip port on this machine gets to list its members.
+/// Timeout for fetching the member list from another gossip port on this machine.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Removes the sockets on `port` whose program is neither a member nor known to forward to one.
@@ -85,7 +85,7 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
     // Treat our own list as empty if the query has failed. A proxy for our member is still not
-    // taken for another cluster: it fails in the same way, or lists our member.
+    // mistaken for another cluster: it fails in the same way, or lists our member.
     let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
 
     let mut others = Vec::new();

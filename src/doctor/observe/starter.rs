@@ -1,7 +1,7 @@
 //! Finds what starts this machine's Alertmanager: a unit, a wrapper or a container.
 //!
-//! Other containers may belong to other teams. This module sends them no request, and never takes
-//! one for the member.
+//! Other containers may belong to other teams. This module sends them no request, and never
+//! mistakes one of them for the member.
 
 use super::host::is_driver;
 use crate::alertmanager::install::attach;

@@ -1,5 +1,4 @@
-//! Finds what starts Alertmanager again after a crash or a reboot: its unit, or its container's
-//! owner.
+//! Finds what restarts Alertmanager after a crash or a reboot: its unit, or its container's owner.
 
 use std::collections::BTreeSet;
 use std::iter::successors;
@@ -14,7 +13,7 @@ use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
 
 /// The properties that name the units which start a unit.
 const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy"];
-/// The programs that exit when the Alertmanager below them does.
+/// The wrappers that exit when the Alertmanager that they have started exits.
 const WRAPPERS: [&str; 7] = ["hushwire", "sh", "bash", "dash", "sudo", "su", "runuser"];
 const CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "podman-compose"];
 
@@ -41,7 +40,8 @@ fn container(config: &Config, id: &str, is_podman: bool) -> Option<Startup> {
     let details = Docker::new(&config.docker_socket, engine::LIMIT).ok()?.details(id).ok()??;
     let mut container = OwnedContainer { details, unit: None, is_podman };
 
-    // The search is slow, and a unit would add nothing to what Docker does already.
+    // Skip the slow search for a unit if Docker itself starts the container at boot and restarts
+    // it.
     let needs_owner = is_podman || !container.starts_at_boot() || !container.restarts();
     if needs_owner && !container.details.is_orchestrated() {
         container.unit = owning_unit(&container.details).as_ref().and_then(describe);
@@ -58,7 +58,8 @@ fn owning_unit(container: &Details) -> Option<Settings> {
         return Some(unit);
     }
 
-    // A client that stays attached shows its unit, even if a script has started it.
+    // A Docker or podman client that stays attached to the container reveals the unit, even if the
+    // unit runs the client through a script.
     let is_client = |process: &Process| {
         let command: Vec<_> =
             process.command().iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -103,14 +104,15 @@ fn describe(unit: &Settings) -> Option<Unit> {
         Some("disabled" | "enabled-runtime" | "linked" | "indirect") => Boot::Disabled,
         _ => Boot::NotInstalled,
     };
-    // A unit that has only started a container does not notice its exit. A panic in Go is an
-    // ordinary exit with status 2, which `on-abnormal` and `on-abort` ignore.
+    // A unit without a main process has only started the container, and does not notice when the
+    // container exits. A panic in Go is an ordinary exit with status 2, which `on-abnormal` and
+    // `on-abort` ignore.
     let restarts = unit.value("MainPID") != Some("0")
         && matches!(unit.value("Restart")?, "always" | "on-failure");
     Some(Unit { name: unit.value("Id")?.to_owned(), boot, restarts: Some(restarts) })
 }
 
-/// Returns true if a unit is enabled, or one that starts at boot pulls it in.
+/// Returns true if a unit is enabled, or is pulled in by a unit that starts at boot.
 fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> bool {
     let is_enabled_or_default = |unit: &Settings| {
         unit.value("UnitFileState") == Some("enabled")
@@ -135,7 +137,7 @@ fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> b
 
 fn starters(unit: &Settings) -> Vec<String> {
     let mut names: Vec<_> = STARTED_BY.iter().flat_map(|property| unit.words(property)).collect();
-    // The links in /run that made a target want it are gone after a boot.
+    // A unit that is enabled at runtime is linked to its targets in /run, which a reboot clears.
     if unit.value("UnitFileState") == Some("enabled-runtime") {
         names.retain(|name| !name.ends_with(".target"));
     }

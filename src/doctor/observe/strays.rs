@@ -1,5 +1,5 @@
-//! Finds the members of the cluster outside the overlay, and the rules of `strict` that would keep
-//! plaintext from them.
+//! Finds the members of the cluster outside the overlay, and the `strict` rules that would block
+//! plaintext gossip to them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -23,7 +23,8 @@ use crate::sys::{accounts, parallel};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The member lists of the local Alertmanager, and of those that answer on the overlay.
+/// The member lists of the local Alertmanager, and of the peers' members that answer on the
+/// overlay.
 struct Survey {
     listed_here: Alive,
     label: String,
@@ -37,7 +38,7 @@ struct Responder {
     answer: Answer,
 }
 
-/// Returns the members outside the overlay. `member` is the local one, if that was found.
+/// Returns the members outside the overlay. `member` is the local member, if it was found.
 pub(super) fn find(
     facts: &Facts,
     status: &Status,

@@ -22,7 +22,8 @@ pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supe
     let member = run.member();
     let is_member_alone = run.is_member_alone();
 
-    // With all of root's capabilities, the program that has the port is known already.
+    // If we have all of root's capabilities, the inspection of Alertmanager has already found the
+    // program that holds the port.
     let is_holder_known =
         matches!(alertmanager.member, Some(Member { state: State::PortHeld { .. }, .. }));
     let in_use = facts.config.as_ref().filter(|_| facts.status().is_some());
@@ -41,7 +42,8 @@ pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supe
     })
 }
 
-/// Returns the listener on the gossip address. Alertmanager runs alone, so that is another program.
+/// Returns the listener on the gossip address. Alertmanager runs without clustering here, so the
+/// listener must be another program.
 fn port_holder(config: &Config) -> Option<PortHolder> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
     let holder = listeners::all().into_iter().find(|listener| listener.accepts(own))?;

@@ -11,8 +11,8 @@ use crate::alertmanager::convergence::port_probe::{Response, UdpPing};
 use crate::alertmanager::memberlist::Alive;
 use crate::alertmanager::{census, memberlist};
 
-/// The UDP pings that must all go unanswered. If half of the datagrams are lost in each direction,
-/// that happens by chance once in 30 million checks.
+/// UDP counts as blocked only if all pings of all rounds go unanswered. If half of the datagrams
+/// are lost in each direction, that happens by chance once in 30 million checks.
 const ROUNDS: usize = 3;
 const PINGS_PER_ROUND: usize = 20;
 const PING_INTERVAL: Duration = Duration::from_millis(50);
@@ -40,7 +40,8 @@ pub(super) fn probe(own: IpAddr, address: SocketAddr, listed: &Alive, label: &st
             false
         }
     };
-    // Ping by name: a member that was rolled back can answer here, while its old name is listed.
+    // Ping by name: after a rollback, a member can answer at this address while the list still has
+    // its old name.
     let answers_tcp = || census::identify(address, &names, label).is_some();
 
     Some(match alternate(answers_udp, answers_tcp) {
@@ -50,9 +51,9 @@ pub(super) fn probe(own: IpAddr, address: SocketAddr, listed: &Alive, label: &st
     })
 }
 
-/// Alternates UDP and TCP pings, so that no restart or outage can swallow only the UDP pings.
+/// Alternates UDP and TCP pings, so that a restart or an outage is not mistaken for blocked UDP.
 fn alternate(answers_udp: impl Fn() -> bool, answers_tcp: impl Fn() -> bool) -> Udp {
-    // The first ping spares a healthy member the connection.
+    // Begin with a single UDP ping, so that a healthy member needs no TCP connection.
     for pings in [1].into_iter().chain([PINGS_PER_ROUND; ROUNDS]) {
         if (0..pings).any(|_| answers_udp()) {
             return Udp::Passes;

@@ -39,7 +39,7 @@ pub(super) fn inspect(facts: &Facts, view: &ClusterView, probes: &[PeerProbe]) -
 
 fn resolve(machine: &Peer) -> Endpoints {
     parallel::map(machine.udp_endpoints(), |endpoint| {
-        // The probe of the endpoints finds a name that does not resolve.
+        // Ignore errors: the probes in `endpoints` report a name that does not resolve.
         let resolved = dns::resolve(&endpoint.to_string()).unwrap_or_default();
         resolved.iter().map(|address| address.ip()).collect()
     })
