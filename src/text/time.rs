@@ -76,7 +76,7 @@ pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
     text
 }
 
-/// Returns two Unix times with date and zone, such as
+/// Formats a range of Unix times with date and zone, such as
 /// `2026-12-22 03:07:00 to 03:18:00 CET (UTC+01:00)`.
 pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
     let [start, end] = [from, to].map(|seconds| timestamp(seconds.cast_signed()));

@@ -5,7 +5,7 @@
 
 use std::fmt::Display;
 
-/// The columns of a terminal.
+/// The width of a terminal, in columns.
 pub const WIDTH: usize = 80;
 
 /// Joins items with a separator and wraps them into lines.
@@ -41,8 +41,8 @@ pub fn words(first: String, indent: usize, text: &str) -> String {
 
 /// Wraps the lines of a text that are too long. Each ends with a newline.
 ///
-/// A command in backticks stays on one line: a part of it, copied into a shell, can do something
-/// else.
+/// A command in backticks stays on one line: a partial command that is copied into a shell could do
+/// something unintended.
 pub fn lines(text: &str) -> String {
     let wrap = |line: &str| {
         let (indentation, text) = line.split_at(line.len() - line.trim_start_matches(' ').len());
