@@ -122,7 +122,7 @@ fn set_option_bytes(
 }
 
 /// The suggested fix for errors of [`is_out_of_files`].
-pub(crate) const MORE_FILES: &str = "raise the limit of open files (`ulimit -n 1024`; systemd: \
+pub(crate) const OPEN_FILE_LIMIT_FIX: &str = "raise the limit of open files (`ulimit -n 1024`; systemd: \
      LimitNOFILE=1024; of all processes: `sysctl fs.file-max`)";
 
 /// Returns true if an error was caused by the per-process or system-wide open file limit.
