@@ -32,7 +32,10 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
     // systemd holds the TUN and the UDP sockets between two starts of the service, which is not a
     // conflict.
-    let is_held_by_systemd = matches!(&taken_name, Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd");
+    let is_held_by_systemd = matches!(
+        &taken_name,
+        Some(Error::Busy { owner: Some(owner), .. }) if owner.command == "systemd"
+    );
 
     let mut found = Vec::new();
     found.extend(taken_name.filter(|_| !is_held_by_systemd).map(from_error));
