@@ -54,8 +54,8 @@ pub(crate) fn addresses_of_others_in(
 }
 
 /// Returns true if hushwire created the interface and it has not been renamed.
-pub fn is_hushwires(interface: &str, its_group: u32) -> bool {
-    group(interface) == its_group
+pub fn is_hushwires(interface: &str, interface_group: u32) -> bool {
+    group(interface) == interface_group
 }
 
 /// Returns an interface address that overlaps a subnet, and the name of that interface.
@@ -64,23 +64,26 @@ pub fn is_hushwires(interface: &str, its_group: u32) -> bool {
 pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
     let kernel = Netlink::route().ok()?;
     let overlaps = |address: &IpNet| {
-        let around = address.trunc();
-        network.contains(&address.addr()) || is_specific(&around) && around.contains(network)
+        let subnet = address.trunc();
+        network.contains(&address.addr()) || is_specific(&subnet) && subnet.contains(network)
     };
     let mut owners = interface::with_address(&kernel, libc::IFF_UP, overlaps);
-    owners.find(|(link, _)| !is_in(link.group, overlay)).map(|(link, address)| (address, link.name))
+    owners
+        .find(|(link, _)| !is_overlay_group(link.group, overlay))
+        .map(|(link, address)| (address, link.name))
 }
 
 /// Returns true if an interface other than the overlay's has a carrier and an address that is not
 /// link-local.
 pub fn have_network(overlay: &[String]) -> bool {
     let Ok(kernel) = Netlink::route() else { return true };
-    let is_given = |address: &IpNet| match address.addr() {
+    let is_not_link_local = |address: &IpNet| match address.addr() {
         IpAddr::V4(ip) => !ip.is_link_local(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local(),
     };
-    let mut running = interface::with_address(&kernel, libc::IFF_UP | libc::IFF_RUNNING, is_given);
-    running.any(|(link, _)| !is_in(link.group, overlay))
+    let mut running =
+        interface::with_address(&kernel, libc::IFF_UP | libc::IFF_RUNNING, is_not_link_local);
+    running.any(|(link, _)| !is_overlay_group(link.group, overlay))
 }
 
 /// Returns true if an address has a specific route, other than the overlay or a default route.
@@ -94,7 +97,7 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
         }
         // `egress` is `None` for a multipath route, which then counts as another interface's route.
         let egress = egress_interface(&kernel, &route);
-        Ok::<_, io::Error>(!egress.is_some_and(|link| is_in(link.group, overlay)))
+        Ok::<_, io::Error>(!egress.is_some_and(|link| is_overlay_group(link.group, overlay)))
     };
     // Without any route, the kernel returns an error.
     find().unwrap_or(false)
@@ -150,7 +153,7 @@ fn egress_interface(kernel: &Netlink, route: &[u8]) -> Option<Link> {
     Some(Link { name, group: number(attributes, libc::IFLA_GROUP)? })
 }
 
-/// Returns true if `its_group` is the interface group of one of these overlay interfaces.
-fn is_in(its_group: u32, interfaces: &[String]) -> bool {
-    interfaces.iter().any(|name| is_hushwires(name, its_group))
+/// Returns true if `interface_group` is the interface group of one of these overlay interfaces.
+fn is_overlay_group(interface_group: u32, interfaces: &[String]) -> bool {
+    interfaces.iter().any(|name| is_hushwires(name, interface_group))
 }

@@ -22,12 +22,12 @@ const IFLA_INET_CONF: u16 = 1;
 const IFLA_TUN_TYPE: u16 = 3;
 const IFLA_TUN_MULTI_QUEUE: u16 = 7;
 /// The IDs of the per-interface settings `disable_xfrm` and `disable_policy`.
-const WITHOUT_IPSEC: [u16; 2] = [15, 16];
+const DISABLE_IPSEC_SETTINGS: [u16; 2] = [15, 16];
 
 /// The length of the interface's transmit queue, in packets. The kernel's default of 500 fills
 /// within 4 ms in a flood of small packets, and a busy scheduler can delay the packet loop for
 /// longer.
-const QUEUE: u32 = 4096;
+const TX_QUEUE_LEN: u32 = 4096;
 
 /// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with
 /// one system call.
@@ -137,39 +137,39 @@ impl<'k> Interface<'k> {
 
     /// Puts the interface into its group, which the firewall matches.
     fn correct_group(&self, overlay: &Overlay) -> Result<(), Error> {
-        self.correct_number(libc::IFLA_GROUP, group(&overlay.interface))
-            .map_err(|error| self.refused("put it into its group", error))
+        self.correct_attribute(libc::IFLA_GROUP, group(&overlay.interface))
+            .map_err(|error| self.failed_to("put it into its group", error))
     }
 
     /// Returns true if the interface is up and has these routes. Without an IPv6 address, it needs
     /// no IPv6 route.
     pub fn is_up_with(&self, routes: &BTreeSet<IpNet>) -> Result<bool, Error> {
         let present = self.routes(libc::RT_TABLE_MAIN.into());
-        let present = present.map_err(|error| self.refused("list its routes", error))?;
+        let present = present.map_err(|error| self.failed_to("list its routes", error))?;
         let is_needed = |route: &&IpNet| {
             self.addresses.iter().any(|own| own.other_end.is_ipv6() == route.addr().is_ipv6())
         };
-        let is_there = |route: &IpNet| {
+        let is_installed = |route: &IpNet| {
             let network = octets(route.network());
             present.iter().any(|installed| {
                 let [_, length, ..] = installed.header;
                 installed.network == network && length == route.prefix_len()
             })
         };
-        Ok(self.is_up() && routes.iter().filter(is_needed).all(is_there))
+        Ok(self.is_up() && routes.iter().filter(is_needed).all(is_installed))
     }
 
     /// Moves the interface to another network namespace, which also sets it down.
     pub fn move_to(&self, namespace: &Namespace) -> Result<(), Error> {
         let fd = attribute(libc::IFLA_NET_NS_FD, &namespace.as_fd().as_raw_fd().to_ne_bytes());
-        self.set(0, &fd).map_err(|error| self.refused("move it to its network namespace", error))
+        self.set(0, &fd).map_err(|error| self.failed_to("move it to its network namespace", error))
     }
 
     /// Deletes the interface.
     pub fn delete(&self) -> Result<(), Error> {
         let header = [[0; 4], self.index, [0; 4], [0; 4]].concat();
         let deleted = self.kernel.request(&message(libc::RTM_DELLINK, 0, &[&header]));
-        deleted.map(|_| ()).map_err(|error| self.refused("delete it", error))
+        deleted.map(|_| ()).map_err(|error| self.failed_to("delete it", error))
     }
 
     /// Changes settings, addresses, routes and routing rules that differ from `overlay`.
@@ -179,21 +179,21 @@ impl<'k> Interface<'k> {
     pub fn correct(&self, overlay: &Overlay) -> Result<bool, Error> {
         self.correct_settings(overlay)?;
         if !self.is_up() {
-            self.set(libc::IFF_UP, &[]).map_err(|error| self.refused("set it up", error))?;
+            self.set(libc::IFF_UP, &[]).map_err(|error| self.failed_to("set it up", error))?;
         }
-        let mut without_ipv6 = None;
+        let mut rejected_ipv6 = None;
         let mut add = |network: IpNet, add: &dyn Fn() -> io::Result<()>| {
-            if network.addr().is_ipv6() && without_ipv6.is_some() {
+            if network.addr().is_ipv6() && rejected_ipv6.is_some() {
                 return Ok(());
             }
             match add() {
                 Ok(()) => Ok(()),
                 // IPv6 is disabled, or missing in the kernel. IPv4 works without it.
-                Err(error) if network.addr().is_ipv6() && is_without_ipv6(&error) => {
-                    without_ipv6 = Some(network);
+                Err(error) if network.addr().is_ipv6() && is_ipv6_unavailable(&error) => {
+                    rejected_ipv6 = Some(network);
                     Ok(())
                 }
-                Err(error) => Err(self.refused(&format!("add {network}"), error)),
+                Err(error) => Err(self.failed_to(&format!("add {network}"), error)),
             }
         };
 
@@ -203,7 +203,7 @@ impl<'k> Interface<'k> {
         let mut present = BTreeSet::new();
         for table in [libc::RT_TABLE_MAIN.into(), policy_rules::table(&overlay.interface)] {
             let routes = self.routes(table);
-            present.extend(routes.map_err(|error| self.refused("list its routes", error))?);
+            present.extend(routes.map_err(|error| self.failed_to("list its routes", error))?);
         }
         for (new, network) in wanted.iter().filter(|(new, _)| !present.contains(new)) {
             let message = self.route_message(libc::RTM_NEWROUTE, new);
@@ -224,9 +224,9 @@ impl<'k> Interface<'k> {
         let old: Vec<_> = old.collect();
         for old in &old {
             self.delete_address(old)
-                .map_err(|error| self.refused(&format!("delete {}", old.net), error))?;
+                .map_err(|error| self.failed_to(&format!("delete {}", old.net), error))?;
         }
-        match without_ipv6 {
+        match rejected_ipv6 {
             Some(network) if !overlay.addresses.iter().any(|own| own.addr().is_ipv4()) => {
                 Err(Error::Ipv6Disabled { interface: self.name.clone(), network })
             }
@@ -244,15 +244,15 @@ impl<'k> Interface<'k> {
             overlay.routes.iter().map(|route| family(route.addr())).collect();
         for address_family in families {
             let corrected = policy_rules::correct(self.kernel, &overlay.interface, address_family)
-                .map_err(|error| self.refused("add its routing rule", error))?;
+                .map_err(|error| self.failed_to("add its routing rule", error))?;
             let Some(has_changed) = corrected else { continue };
             self.has_changed.set(self.has_changed() | has_changed);
             // Only host routes go into our own table. Subnet routes stay in the main table, where a
             // longer prefix of another interface takes precedence.
-            let singles = overlay.routes.iter().filter(|route| is_single(route));
-            let singles = singles.filter(|route| family(route.addr()) == address_family);
+            let host_routes = overlay.routes.iter().filter(|route| is_single(route));
+            let host_routes = host_routes.filter(|route| family(route.addr()) == address_family);
             let table = policy_rules::table(&overlay.interface);
-            wanted.extend(singles.map(|address| (route(address, table), *address)));
+            wanted.extend(host_routes.map(|address| (route(address, table), *address)));
         }
         Ok(wanted)
     }
@@ -260,13 +260,13 @@ impl<'k> Interface<'k> {
     /// Corrects all settings of an interface, but does not bring it up.
     pub fn correct_settings(&self, overlay: &Overlay) -> Result<(), Error> {
         self.correct_group(overlay)?;
-        self.turn_ipsec_off().map_err(|error| self.refused("turn IPsec off", error))?;
+        self.disable_ipsec().map_err(|error| self.failed_to("turn IPsec off", error))?;
         self.prepare(overlay.mtu)
     }
 
     /// Exempts the interface's IPv4 packets from IPsec policies. A VPN's policy can cover overlay
     /// addresses.
-    fn turn_ipsec_off(&self) -> io::Result<()> {
+    fn disable_ipsec(&self) -> io::Result<()> {
         let inet = libc::AF_INET as u16;
         let present = value(&self.attributes, libc::IFLA_AF_SPEC)
             .and_then(|families| value(families, inet))
@@ -278,7 +278,8 @@ impl<'k> Interface<'k> {
             bytes_at(present, 4 * (usize::from(*setting) - 1)).is_ok_and(|off| off == [0; 4])
         };
         let change = |setting| attribute(setting, &1_u32.to_ne_bytes());
-        let changes: Vec<u8> = WITHOUT_IPSEC.into_iter().filter(is_on).flat_map(change).collect();
+        let changes: Vec<u8> =
+            DISABLE_IPSEC_SETTINGS.into_iter().filter(is_on).flat_map(change).collect();
         match changes.is_empty() {
             true => Ok(()),
             false => {
@@ -290,17 +291,17 @@ impl<'k> Interface<'k> {
 
     /// Corrects all settings but the group.
     pub fn prepare(&self, mtu: u16) -> Result<(), Error> {
-        self.correct_number(libc::IFLA_MTU, mtu.into())
-            .and_then(|()| self.correct_number(libc::IFLA_TXQLEN, QUEUE))
+        self.correct_attribute(libc::IFLA_MTU, mtu.into())
+            .and_then(|()| self.correct_attribute(libc::IFLA_TXQLEN, TX_QUEUE_LEN))
             .and_then(|()| self.correct_address_mode())
-            .map_err(|error| self.refused("change its settings", error))?;
+            .map_err(|error| self.failed_to("change its settings", error))?;
         // Ignore errors: an old kernel cannot change this limit, which only costs one more system
         // call per large packet.
-        let _ = self.correct_number(libc::IFLA_GSO_MAX_SEGS, MAX_SEGMENTS);
+        let _ = self.correct_attribute(libc::IFLA_GSO_MAX_SEGS, MAX_SEGMENTS);
         Ok(())
     }
 
-    fn correct_number(&self, attribute_number: u16, wanted: u32) -> io::Result<()> {
+    fn correct_attribute(&self, attribute_number: u16, wanted: u32) -> io::Result<()> {
         if number(&self.attributes, attribute_number) == Some(wanted) {
             return Ok(());
         }
@@ -332,9 +333,9 @@ impl<'k> Interface<'k> {
     /// its addresses.
     fn routes(&self, table: u32) -> io::Result<BTreeSet<Route>> {
         let header = [0, 0, 0, 0, 0, 0, 0, libc::RTN_UNICAST, 0, 0, 0, 0];
-        let through = attribute(libc::RTA_OIF, &self.index);
-        let of_table = attribute(libc::RTA_TABLE, &table.to_ne_bytes());
-        let list = message(libc::RTM_GETROUTE, libc::NLM_F_DUMP, &[&header, &through, &of_table]);
+        let egress = attribute(libc::RTA_OIF, &self.index);
+        let in_table = attribute(libc::RTA_TABLE, &table.to_ne_bytes());
+        let list = message(libc::RTM_GETROUTE, libc::NLM_F_DUMP, &[&header, &egress, &in_table]);
         let read = |route: &Vec<u8>| {
             let header: [u8; 8] = bytes_at(route, 0).ok()?;
             let attributes = route.get(12..)?;
@@ -358,13 +359,13 @@ impl<'k> Interface<'k> {
             [] => Vec::new(),
             network => attribute(libc::RTA_DST, network),
         };
-        let through = match route.nexthop {
+        let egress = match route.nexthop {
             Some(nexthop) => attribute(RTA_NH_ID, &nexthop.to_ne_bytes()),
             None => attribute(libc::RTA_OIF, &self.index),
         };
         let table = attribute(libc::RTA_TABLE, &route.table.to_ne_bytes());
         let metric = attribute(libc::RTA_PRIORITY, &route.metric.to_ne_bytes());
-        let parts: [&[u8]; 6] = [&route.header, &[0; 4], &network, &through, &table, &metric];
+        let parts: [&[u8]; 6] = [&route.header, &[0; 4], &network, &egress, &table, &metric];
         message(kind, libc::NLM_F_CREATE, &parts)
     }
 
@@ -403,7 +404,7 @@ impl<'k> Interface<'k> {
         message(kind, libc::NLM_F_CREATE, &[&header, &local, &other_end])
     }
 
-    fn refused(&self, action: &str, error: io::Error) -> Error {
+    fn failed_to(&self, action: &str, error: io::Error) -> Error {
         Error::Interface { interface: self.name.clone(), action: action.to_owned(), error }
     }
 }
@@ -417,8 +418,9 @@ fn route(network: &IpNet, table: u32) -> Route {
     };
     let family = family(network.addr());
     let length = network.prefix_len();
-    let short = u8::try_from(table).unwrap_or(libc::RT_TABLE_COMPAT);
-    let header = [family, length, 0, 0, short, libc::RTPROT_STATIC, scope, libc::RTN_UNICAST];
+    let header_table = u8::try_from(table).unwrap_or(libc::RT_TABLE_COMPAT);
+    let header =
+        [family, length, 0, 0, header_table, libc::RTPROT_STATIC, scope, libc::RTN_UNICAST];
     Route { header, table, network: octets(network.network()), metric, nexthop: None }
 }
 
@@ -447,7 +449,7 @@ fn family(ip: IpAddr) -> u8 {
 }
 
 /// Returns true if IPv6 is disabled (`EACCES`) or missing in the kernel.
-fn is_without_ipv6(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EACCES | libc::EOPNOTSUPP | libc::EAFNOSUPPORT))
 }
 

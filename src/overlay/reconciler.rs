@@ -68,7 +68,7 @@ impl Reconciler {
         if (Overlay { mtu: self.overlay.mtu, ..overlay.clone() }) != self.overlay
             || self.place != place
         {
-            self.renew_firewalls();
+            self.invalidate_firewalls();
         }
         self.is_settled = false;
         self.overlay = overlay;
@@ -80,7 +80,7 @@ impl Reconciler {
         if closed != self.overlay.closed {
             self.overlay.closed = closed;
             self.is_settled = false;
-            self.renew_firewalls();
+            self.invalidate_firewalls();
         }
     }
 
@@ -108,7 +108,7 @@ impl Reconciler {
         self.discard_tun();
         self.place = place;
         self.is_settled = false;
-        self.renew_firewalls();
+        self.invalidate_firewalls();
     }
 
     /// Returns the declared state.
@@ -178,7 +178,7 @@ impl Reconciler {
                 .correct(&netfilter, overlay, || present_addresses(tun.as_ref()))
                 .map_err(Error::Firewall)?;
             self.corrected.extend(is_changed.then_some("the firewall table"));
-            let target = match self.find_place()? {
+            let target = match self.find_namespace()? {
                 ControlFlow::Continue(target) => target,
                 ControlFlow::Break(state) => return Ok(state),
             };
@@ -193,21 +193,21 @@ impl Reconciler {
             }
             // An address was deleted. The firewall no longer needs to protect it, and the kernel
             // may have deleted declared addresses and routes with it.
-            self.renew_firewalls();
+            self.invalidate_firewalls();
         }
         // Another program adds addresses as fast as hushwire deletes them. The next call continues.
         Ok(State::Up)
     }
 
     /// Returns the namespace in which the interface belongs now, or the state if there is none.
-    fn find_place(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
+    fn find_namespace(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
         let own = open_namespace(Path::new(namespace::OWN))?;
         let there = match self.place.clone() {
             NetnsTarget::Own => own,
             NetnsTarget::At(path) => open_namespace(&path)?,
-            NetnsTarget::Of(process, end) => match process.namespace() {
+            NetnsTarget::Of(process, exit_reason) => match process.namespace() {
                 Ok(Some(there)) => there,
-                Ok(None) => return Ok(self.wait(Some(end))),
+                Ok(None) => return Ok(self.wait(Some(exit_reason))),
                 Err(error) => return Err(Error::Namespace { path: process.path(), error }),
             },
             NetnsTarget::Docker { sandbox, routes } => {
@@ -325,16 +325,17 @@ impl Reconciler {
         self.is_new_tun |= self.tun.take().is_some();
     }
 
-    fn renew_firewalls(&mut self) {
-        self.own_firewall.renew();
-        self.firewall.renew();
+    fn invalidate_firewalls(&mut self) {
+        self.own_firewall.invalidate();
+        self.firewall.invalidate();
     }
 
     /// Returns the peers' overlay addresses that are routed through another interface, each with
     /// that interface's name.
     pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
-        let singles = self.overlay.routes.iter().filter(|route| is_single(route)).map(IpNet::addr);
-        self.in_its_namespace(|| foreign::misrouted(singles, &self.overlay.interface))
+        let peer_addresses =
+            self.overlay.routes.iter().filter(|route| is_single(route)).map(IpNet::addr);
+        self.in_its_namespace(|| foreign::misrouted(peer_addresses, &self.overlay.interface))
             .unwrap_or_default()
     }
 

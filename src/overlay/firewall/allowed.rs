@@ -26,8 +26,8 @@ use libc::{IPPROTO_ICMP as ICMP, IPPROTO_ICMPV6 as ICMP6, IPPROTO_TCP as TCP, IP
 
 use super::nftables::{
     ACCEPT, CT_DIRECTION, DADDR, DPORT, DROP, Field, ICMP_TYPE, L4PROTO, OIFGROUP, PORTS, RETURN,
-    SADDR, SPORT, Table, goto, is, is_between, is_later_fragment, is_remembered, jump,
-    opens_no_connection, remember,
+    SADDR, SPORT, Table, goto, is, is_between, is_later_fragment, is_not_initial_syn,
+    is_remembered, jump, remember,
 };
 use super::own_addresses;
 use crate::config::Rule;
@@ -36,7 +36,7 @@ use crate::overlay::Overlay;
 
 /// The name of the sets that remember UDP requests sent through the interface, and how long a reply
 /// to such a request is accepted.
-const ASKED: &str = "asked";
+const REQUEST_SET: &str = "asked";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Types of ICMP and ICMPv6 messages, each range with its protocol.
@@ -78,8 +78,8 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
 
 /// Adds the chains that let the hosts in a subnet behind a machine only reply.
 fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
-    let mut members: Vec<_> = overlay.routes.iter().copied().filter(is_single).collect();
-    members.extend(own_addresses(overlay));
+    let mut overlay_addresses: Vec<_> = overlay.routes.iter().copied().filter(is_single).collect();
+    overlay_addresses.extend(own_addresses(overlay));
 
     // `answers`: accepts only replies to allowed traffic.
     add_chain(table, overlay, "answers", |_| {}, allow_replies);
@@ -87,25 +87,25 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     // `host`: returns for a packet from an overlay address. A packet from any other host in a
     // subnet goes to `answers`, which accepts only replies.
     table.chain("host", None);
-    table.rules_for(SADDR, members.clone(), RETURN);
+    table.rules_for(SADDR, overlay_addresses.clone(), RETURN);
     table.rule(&[], goto("answers"));
 
     // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a
     // subnet.
     table.chain("to_host", None);
-    table.rules_to(members, RETURN);
+    table.rules_to(overlay_addresses, RETURN);
     table.rule(&[], jump("clear"));
 }
 
 /// Adds a chain with the rules of `[filter]`, and a further chain for each group of peers that has
 /// rules of its own.
 ///
-/// `begin` adds the rules that precede all others.
+/// `add_first_rules` adds the rules that precede all others.
 fn add_chain(
     table: &mut Table,
     overlay: &Overlay,
     name: &str,
-    begin: impl Fn(&mut Table),
+    add_first_rules: impl Fn(&mut Table),
     add_rules: impl Fn(&mut Table, Option<&[Rule]>),
 ) {
     let chains: Vec<_> =
@@ -116,7 +116,7 @@ fn add_chain(
     }
 
     table.chain(name, None);
-    begin(table);
+    add_first_rules(table);
     for (chain, (networks, _)) in chains.iter().zip(&overlay.exceptions) {
         for address in [SADDR, DADDR] {
             table.rules_for(address, networks.iter().copied(), goto(chain));
@@ -130,15 +130,15 @@ fn add_chain(
 /// A reply passes only if its request left through the interface: matching the source port alone
 /// would let a peer reach any port.
 fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
-    let leaves = is(OIFGROUP, group);
+    let is_outgoing = is(OIFGROUP, group);
 
     // `ask`: accepts a UDP request, and remembers one that leaves through the tunnel.
     table.chain("ask", None);
     if replies == UdpReplies::Set {
-        table.memory(ASKED, REPLY_TIMEOUT);
+        table.flow_sets(REQUEST_SET, REPLY_TIMEOUT);
         for is_ipv6 in [false, true] {
-            let request = remember(ASKED, is_ipv6, DADDR, [DPORT, SPORT]);
-            table.rule(&[leaves.clone(), request], ACCEPT);
+            let request = remember(REQUEST_SET, is_ipv6, DADDR, [DPORT, SPORT]);
+            table.rule(&[is_outgoing.clone(), request], ACCEPT);
         }
     }
     table.rule(&[], ACCEPT);
@@ -146,11 +146,11 @@ fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     // `answer`: accepts any outgoing UDP reply, and an incoming reply if we have sent its request.
     table.chain("answer", None);
     // An outgoing reply needs no check here: the peer's firewall matches it with the request.
-    table.rule(&[leaves], ACCEPT);
+    table.rule(&[is_outgoing], ACCEPT);
     match replies {
         UdpReplies::Set => {
             for is_ipv6 in [false, true] {
-                table.rule(&[is_remembered(ASKED, is_ipv6, SADDR, [SPORT, DPORT])], ACCEPT);
+                table.rule(&[is_remembered(REQUEST_SET, is_ipv6, SADDR, [SPORT, DPORT])], ACCEPT);
             }
         }
         UdpReplies::Conntrack => table.rule(&[is(CT_DIRECTION, &[1])], ACCEPT),
@@ -207,7 +207,7 @@ fn allow_replies(table: &mut Table, rules: Option<&[Rule]>) {
 }
 
 fn allow_tcp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
-    let is_reply = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), opens_no_connection()];
+    let is_reply = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), is_not_initial_syn()];
     table.rule(&is_reply, ACCEPT);
 }
 

@@ -48,7 +48,7 @@ use super::nftables::{
     SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
 use super::strict::Confined;
-use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, own_addresses, probe, single};
+use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, host_prefix, own_addresses, probe};
 use crate::net::ip::is_single;
 use crate::overlay::{Overlay, group};
 
@@ -112,7 +112,7 @@ pub(super) fn table(
         closed.iter().filter(|network| is_single(network)).map(IpNet::addr),
     );
 
-    builder.add_checks_of_other_interfaces(&mut table);
+    builder.add_other_interface_chains(&mut table);
     allowed::add_chains(&mut table, overlay, group, udp_replies);
 
     builder.add_incoming_hooks(&mut table);
@@ -124,7 +124,7 @@ pub(super) fn table(
 /// Returns the addresses and subnets that may be reached only through the interface.
 fn closed_networks(overlay: &Overlay, present: &[IpNet]) -> BTreeSet<IpNet> {
     let mut closed = overlay.closed.clone();
-    closed.extend(present.iter().chain(&overlay.addresses).map(single));
+    closed.extend(present.iter().chain(&overlay.addresses).map(host_prefix));
 
     // An overlay without addresses is installed before the machine's network is up. Block only the
     // peers' single addresses then, because a routed subnet may turn out to be local.
@@ -150,7 +150,7 @@ impl Builder<'_> {
     ///
     /// They drop instead of rejecting, because an ICMP error would quote the packet, perhaps
     /// unencrypted.
-    fn add_checks_of_other_interfaces(&self, table: &mut Table) {
+    fn add_other_interface_chains(&self, table: &mut Table) {
         let Self { overlay, present, ours, closed, .. } = self;
         let has_fib = self.features.has_fib;
         let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
@@ -206,7 +206,7 @@ impl Builder<'_> {
         // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in
         // the tunnel.
         table.chain("exit", None);
-        table.rules_for(SADDR, present.iter().map(single).chain(ours.clone()), jump("own"));
+        table.rules_for(SADDR, present.iter().map(host_prefix).chain(ours.clone()), jump("own"));
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
         let subnets = closed.iter().filter(|network| !is_single(network));

@@ -26,7 +26,7 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 use super::egress::Egress;
 use super::nftables::{
     ACCEPT, DPORT, DROP, L4PROTO, LOOPBACK, OIF, OIFGROUP, SADDR, Table, goto, is, is_not,
-    is_remembered_port, jump, opens_no_connection, remember_port, transport_has,
+    is_not_initial_syn, is_remembered_port, jump, remember_port, transport_has,
 };
 use super::probe::{UDP_HEADER_LEN, encode};
 
@@ -76,8 +76,8 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
     let has_timer = has_sets && egress.can_reject;
     if has_timer {
-        table.port_memory("starting");
-        table.port_memory("patient");
+        table.port_set("starting");
+        table.port_set("patient");
     }
 
     // `signal`: consumes a `JoinSignal`, and starts its timers.
@@ -88,7 +88,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     ] {
         let mut rule = vec![udp.clone(), transport_has(UDP_HEADER_LEN, signal.mark())];
         if has_timer {
-            rule.extend(timers.iter().map(|(set, time)| remember_port(set, *time)));
+            rule.extend(timers.iter().map(|(set, timeout)| remember_port(set, *timeout)));
         }
         table.rule(&rule, DROP);
     }
@@ -107,7 +107,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     // the join.
     table.chain("unserved", None);
     if has_timer {
-        table.rule(&[tcp.clone(), opens_no_connection()], ACCEPT);
+        table.rule(&[tcp.clone(), is_not_initial_syn()], ACCEPT);
         table.rule(&[tcp.clone(), is_remembered_port("patient")], ACCEPT);
         table.reset(&[tcp.clone(), is_remembered_port("starting")].concat());
     }

@@ -48,7 +48,7 @@ const OLD_TABLE: &str = "hushwire";
 const OLD_PREFIX: &str = "hushwire-";
 
 /// The maximum number of installation attempts while another program changes its own tables.
-const MAX_INSTALLATIONS: usize = 3;
+const MAX_INSTALL_ATTEMPTS: usize = 3;
 
 /// The two counters of packets through the interface that no rule allows.
 const REFUSED_IN: &str = "refused_in";
@@ -94,15 +94,15 @@ impl Firewall {
             return Ok(false);
         }
 
-        let was_there = self.installed.is_some();
+        let was_installed = self.installed.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
             // Other programs are changing their tables continuously. The next call retries.
-            Err(error) if was_there && error.kind() == io::ErrorKind::Interrupted => {
+            Err(error) if was_installed && error.kind() == io::ErrorKind::Interrupted => {
                 self.generation = None;
                 return Ok(false);
             }
             // A listing error counts as "not intact", because that is how a deleted table shows.
-            listing => was_there && listing.ok() == self.installed,
+            listing => was_installed && listing.ok() == self.installed,
         };
 
         self.generation = Some(generation);
@@ -120,7 +120,7 @@ impl Firewall {
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
-        Ok(was_there && !is_intact)
+        Ok(was_installed && !is_intact)
     }
 
     /// Returns true if the table was intact after the last correction, and its rules are still the
@@ -131,7 +131,7 @@ impl Firewall {
 
     fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
         self.installed = None;
-        for _ in 0..MAX_INSTALLATIONS {
+        for _ in 0..MAX_INSTALL_ATTEMPTS {
             let before = nftables::generation(kernel)?;
             install_best(kernel, &table)?;
             let listing = nftables::listing(kernel, &self.table);
@@ -152,7 +152,7 @@ impl Firewall {
     pub(super) fn confine(&mut self, confined: Option<Confined>) {
         if self.confined != confined {
             self.confined = confined;
-            self.renew();
+            self.invalidate();
         }
     }
 
@@ -162,7 +162,7 @@ impl Firewall {
     }
 
     /// Forces the next correction to reinstall the table.
-    pub fn renew(&mut self) {
+    pub fn invalidate(&mut self) {
         self.installed = None;
     }
 
@@ -263,11 +263,11 @@ pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
     if overlay.addresses.is_empty() {
         return overlay.routes.iter().copied().filter(is_single).collect();
     }
-    overlay.addresses.iter().map(single).collect()
+    overlay.addresses.iter().map(host_prefix).collect()
 }
 
 /// Returns the address as a host prefix, /32 or /128.
-fn single(address: &IpNet) -> IpNet {
+fn host_prefix(address: &IpNet) -> IpNet {
     address.addr().into()
 }
 

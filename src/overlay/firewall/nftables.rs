@@ -230,10 +230,10 @@ impl Table {
         expression("lookup", &[name, &number(REGISTER), &[], &id])
     }
 
-    /// Adds a set for [`remember`], one for each address family. Elements expire after `time`.
-    pub fn memory(&mut self, name: &str, time: Duration) {
+    /// Adds a set for [`remember`], one for each address family. Elements expire after `timeout`.
+    pub fn flow_sets(&mut self, name: &str, timeout: Duration) {
         for is_ipv6 in [false, true] {
-            let name = text(&of_family(name, is_ipv6));
+            let name = text(&set_name(name, is_ipv6));
             let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
 
             // An element is an address and two ports. `nft` encodes the type of such a
@@ -243,16 +243,16 @@ impl Table {
             let width = number(width + 8);
             let id = self.next_set_id();
             let size = list(&[&number(MAX_SET_SIZE)]);
-            let time = (time.as_millis() as u64).to_be_bytes();
+            let timeout = (timeout.as_millis() as u64).to_be_bytes();
 
             let values: [&[u8]; 10] =
-                [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &time];
+                [&name, &flags, &kind, &width, &[], &[], &[], &size, &id, &timeout];
             self.add(libc::NFT_MSG_NEWSET, &values);
         }
     }
 
     /// Adds a set for [`remember_port`].
-    pub(super) fn port_memory(&mut self, name: &str) {
+    pub(super) fn port_set(&mut self, name: &str) {
         let flags = number(libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL);
         let size = list(&[&number(MAX_SET_SIZE)]);
         let id = self.next_set_id();
@@ -271,14 +271,14 @@ impl Table {
         // restored.
         let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name, &number(0)]);
         let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
-        let empty = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
-        let refilled = [&add[..], &empty, &self.messages].concat();
+        let flush = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
+        let refilled = [&add[..], &flush, &self.messages].concat();
 
         // Prefer refilling the table, which keeps its counters. That fails if another program has
         // changed a chain's hook, so fall back to deleting and recreating the table.
         let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
-        let renewed = [&plain[..], &delete, &add, &self.messages].concat();
-        commit(kernel, &refilled).or_else(|_| commit(kernel, &renewed))
+        let recreated = [&plain[..], &delete, &add, &self.messages].concat();
+        commit(kernel, &refilled).or_else(|_| commit(kernel, &recreated))
     }
 
     /// Returns an identifier for a set, which only has to be unique within the transaction.
@@ -308,8 +308,9 @@ pub fn tables(kernel: &Netlink) -> io::Result<Vec<String>> {
 }
 
 fn commit(kernel: &Netlink, messages: &[u8]) -> io::Result<()> {
-    let edge = |kind| message(kind as u16, 0, &[&[0, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8]]);
-    let [begin, end] = [libc::NFNL_MSG_BATCH_BEGIN, libc::NFNL_MSG_BATCH_END].map(edge);
+    let batch_marker =
+        |kind| message(kind as u16, 0, &[&[0, 0, 0, libc::NFNL_SUBSYS_NFTABLES as u8]]);
+    let [begin, end] = [libc::NFNL_MSG_BATCH_BEGIN, libc::NFNL_MSG_BATCH_END].map(batch_marker);
     kernel.request(&[&begin[..], messages, &end].concat()).map(|_| ())
 }
 
@@ -359,7 +360,7 @@ pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
 
 /// Returns the expressions that match any TCP segment but an initial SYN:
 /// `tcp flags & (syn | ack) != syn`.
-pub fn opens_no_connection() -> Vec<u8> {
+pub fn is_not_initial_syn() -> Vec<u8> {
     const SYN: u8 = 0x02;
     const ACK: u8 = 0x10;
     [load(TCP_FLAGS), and(&[SYN | ACK]), cmp(libc::NFT_CMP_NEQ, &[SYN])].concat()
@@ -375,7 +376,7 @@ pub fn is_later_fragment() -> Vec<u8> {
 /// Returns the expressions that add a UDP packet's address and ports to a set. They match unless
 /// the set is full.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
-    let set = text(&of_family(set, is_ipv6));
+    let set = text(&set_name(set, is_ipv6));
     let update = number(libc::NFT_DYNSET_OP_UPDATE);
     let update = expression("dynset", &[&set, &[], &update, &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), update].concat()
@@ -383,16 +384,16 @@ pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -
 
 /// Returns the expressions that match a UDP packet if a set contains its address and ports.
 pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
-    let lookup = expression("lookup", &[&text(&of_family(set, is_ipv6)), &number(FIRST_WORD)]);
+    let lookup = expression("lookup", &[&text(&set_name(set, is_ipv6)), &number(FIRST_WORD)]);
     [load_flow(is_ipv6, address, ports), lookup].concat()
 }
 
 /// Returns the expressions that keep a packet's destination port in a set for this long, from now
 /// on.
-pub(super) fn remember_port(set: &str, time: Duration) -> Vec<u8> {
+pub(super) fn remember_port(set: &str, timeout: Duration) -> Vec<u8> {
     let update = number(libc::NFT_DYNSET_OP_UPDATE);
-    let time = (time.as_millis() as u64).to_be_bytes();
-    let values: [&[u8]; 6] = [&text(set), &[], &update, &number(REGISTER), &[], &time];
+    let timeout = (timeout.as_millis() as u64).to_be_bytes();
+    let values: [&[u8]; 6] = [&text(set), &[], &update, &number(REGISTER), &[], &timeout];
     [load(DPORT), expression("dynset", &values)].concat()
 }
 
@@ -421,7 +422,7 @@ fn load_flow(
 }
 
 /// Returns the name of the set for one address family.
-fn of_family(set: &str, is_ipv6: bool) -> String {
+fn set_name(set: &str, is_ipv6: bool) -> String {
     format!("{set}{}", if is_ipv6 { 6 } else { 4 })
 }
 
@@ -474,18 +475,18 @@ fn number(value: i32) -> [u8; 4] {
 /// counts.
 pub fn listing(kernel: &Netlink, table: &str) -> io::Result<Vec<Vec<u8>>> {
     let table = text(table);
-    let about = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
+    let description = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, 0, &[&table]))?.concat();
     // Keep only the dormant flag, the lowest bit. The other flags depend on whether the socket of
     // the table's owner is open.
     let is_dormant =
-        value(&about, NFTA_TABLE_FLAGS).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
+        value(&description, NFTA_TABLE_FLAGS).and_then(<[u8]>::last).map_or(0, |flags| flags & 1);
 
     let mut listing = vec![vec![is_dormant]];
     for kind in [libc::NFT_MSG_GETCHAIN, libc::NFT_MSG_GETRULE] {
-        let answers = request(kernel, &nft_message(kind, libc::NLM_F_DUMP, &[&table]))?;
+        let responses = request(kernel, &nft_message(kind, libc::NLM_F_DUMP, &[&table]))?;
         // Filter by table, because the kernel lists the chains of all tables.
         listing.extend(
-            answers.into_iter().filter(|values| value(values, NFTA_RULE_TABLE) == Some(&table)),
+            responses.into_iter().filter(|values| value(values, NFTA_RULE_TABLE) == Some(&table)),
         );
     }
     Ok(listing)
@@ -550,15 +551,15 @@ pub(super) fn comparisons(
 
 /// Returns the generation of nftables, which increases with every change to any table.
 pub fn generation(kernel: &Netlink) -> io::Result<u32> {
-    let answers = request(kernel, &nft_message(libc::NFT_MSG_GETGEN, 0, &[]))?.concat();
-    Ok(u32::from_be_bytes(bytes_at(value(&answers, NFTA_GEN_ID).unwrap_or_default(), 0)?))
+    let responses = request(kernel, &nft_message(libc::NFT_MSG_GETGEN, 0, &[]))?.concat();
+    Ok(u32::from_be_bytes(bytes_at(value(&responses, NFTA_GEN_ID).unwrap_or_default(), 0)?))
 }
 
 /// Returns the packet count of a counter.
 pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> {
     let values: [&[u8]; 3] = [&text(table), &text(counter), &number(COUNTER)];
-    let answers = request(kernel, &nft_message(libc::NFT_MSG_GETOBJ, 0, &values))?.concat();
-    let count = value(&answers, NFTA_OBJ_DATA)
+    let responses = request(kernel, &nft_message(libc::NFT_MSG_GETOBJ, 0, &values))?.concat();
+    let count = value(&responses, NFTA_OBJ_DATA)
         .and_then(|data| value(data, NFTA_COUNTER_PACKETS))
         .unwrap_or_default();
     Ok(u64::from_be_bytes(bytes_at(count, 0)?))
@@ -567,12 +568,12 @@ pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> 
 /// Sends a request. Returns the attributes of the responses without the header, which changes with
 /// each generation.
 fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
-    let answers = kernel.request(messages).map_err(|error| match error.raw_os_error() {
+    let responses = kernel.request(messages).map_err(|error| match error.raw_os_error() {
         // A kernel without nf_tables does not know the request.
         Some(libc::EINVAL) => io::Error::from_raw_os_error(libc::EOPNOTSUPP),
         _ => error,
     })?;
-    Ok(answers.iter().filter_map(|body| body.get(NFGENMSG_LEN..)).map(<[u8]>::to_vec).collect())
+    Ok(responses.iter().filter_map(|body| body.get(NFGENMSG_LEN..)).map(<[u8]>::to_vec).collect())
 }
 
 fn nft_message(kind: i32, flags: i32, values: &[&[u8]]) -> Vec<u8> {

@@ -21,7 +21,7 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     let mut is_done = true;
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
-        let is_stale = is_old(table) || blocks(kernel, table, overlay)?;
+        let is_stale = is_old(table) || blocks_overlay(kernel, table, overlay)?;
         // Spare the table of another running hushwire, which would only reinstall it each time.
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
             // Deleting can fail for a moment: an `nft` process that restores a table of version 0.2
@@ -33,7 +33,7 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
 }
 
 /// Returns true if a table blocks overlay addresses for an interface that is not in this namespace.
-fn blocks(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
+fn blocks_overlay(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
     let name = interface_of(table);
     // An overlay without addresses only prepares the firewall for a later start. It has no traffic
     // yet that another table could block.

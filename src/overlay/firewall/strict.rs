@@ -201,6 +201,6 @@ pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<Users>> {
     let spared = nftables::comparisons(kernel, table, SPARED)?;
     let uids =
         spared.iter().filter_map(|comparison| comparison.value()).map(u32::from_ne_bytes).collect();
-    let lists_others = spared.iter().all(|comparison| comparison.is_equal);
-    Ok(Some(if lists_others { Users::AllBut(uids) } else { Users::Only(uids) }))
+    let lists_exempt_users = spared.iter().all(|comparison| comparison.is_equal);
+    Ok(Some(if lists_exempt_users { Users::AllBut(uids) } else { Users::Only(uids) }))
 }

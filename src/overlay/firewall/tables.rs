@@ -87,7 +87,7 @@ pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
 /// The kernel's error.
 pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     let remove = || legacy::remove().and_then(|()| remove_unused_rules());
-    let there = match elsewhere(place) {
+    let there = match interface_namespace(place) {
         Some(namespace) => namespace.inside(remove).and_then(|result| result),
         None => Ok(()),
     };
@@ -95,7 +95,7 @@ pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
 }
 
 /// Returns the interface's namespace, unless that is our own or its container has exited.
-fn elsewhere(place: &NetnsTarget) -> Option<Namespace> {
+fn interface_namespace(place: &NetnsTarget) -> Option<Namespace> {
     match place {
         NetnsTarget::At(path) => Namespace::open(path).ok(),
         NetnsTarget::Of(process, _) => process.namespace().ok()?,
@@ -115,7 +115,7 @@ pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     // A failure is harmless: the remaining table only keeps addresses blocked. If it blocks a
     // running overlay, that overlay's hushwire deletes it as stale.
     let _ = remove();
-    if let Some(namespace) = elsewhere(place) {
+    if let Some(namespace) = interface_namespace(place) {
         let _ = namespace.inside(remove);
     }
 }

@@ -23,20 +23,20 @@ const XFRM_MSG_NEWPOLICY: u16 = 0x13;
 const XFRM_MSG_DELPOLICY: u16 = 0x14;
 const XFRM_MSG_GETPOLICY: u16 = 0x15;
 /// The length of a selector, which defines the packets that a policy matches.
-const SELECTOR: usize = 56;
+const SELECTOR_LEN: usize = 56;
 /// Offsets of the family and the user in a selector. The kernel stores the user, but never matches
 /// on it, so we use that field to tag our policies with the interface's group.
-const FAMILY: usize = 40;
-const USER: usize = 52;
+const FAMILY_OFFSET: usize = 40;
+const USER_OFFSET: usize = 52;
 /// Offset of the direction in a policy.
-const DIRECTION: usize = 160;
+const DIRECTION_OFFSET: usize = 160;
 const IN: u8 = 0;
 const OUT: u8 = 1;
 
 /// A policy for all packets from or to one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Policy {
-    selector: [u8; SELECTOR],
+    selector: [u8; SELECTOR_LEN],
     direction: u8,
 }
 
@@ -51,23 +51,23 @@ impl Policy {
         let family = (libc::AF_INET6 as u16).to_ne_bytes();
         let parts: [&[u8]; 7] =
             [&to, &from, &ports, &family, &lengths, &protocol_and_interface, &group.to_ne_bytes()];
-        let mut selector = [0; SELECTOR];
+        let mut selector = [0; SELECTOR_LEN];
         selector.iter_mut().zip(parts.concat()).for_each(|(to, byte)| *to = byte);
         Self { selector, direction }
     }
 
     fn read(policy: &[u8]) -> io::Result<Self> {
-        let [direction] = bytes_at(policy, DIRECTION)?;
+        let [direction] = bytes_at(policy, DIRECTION_OFFSET)?;
         Ok(Self { selector: bytes_at(policy, 0)?, direction })
     }
 
-    fn is_of(&self, group: u32) -> bool {
-        bytes_at(&self.selector, USER).is_ok_and(|user| user == group.to_ne_bytes())
+    fn belongs_to(&self, group: u32) -> bool {
+        bytes_at(&self.selector, USER_OFFSET).is_ok_and(|user| user == group.to_ne_bytes())
     }
 
     fn is_ipv6(&self) -> bool {
         let ipv6 = (libc::AF_INET6 as u16).to_ne_bytes();
-        bytes_at(&self.selector, FAMILY).is_ok_and(|family| family == ipv6)
+        bytes_at(&self.selector, FAMILY_OFFSET).is_ok_and(|family| family == ipv6)
     }
 
     fn add(&self, kernel: &Netlink) -> io::Result<()> {
@@ -116,17 +116,18 @@ pub fn remove(interface: &str) -> io::Result<()> {
 /// Returns a socket that gets a message for each change of a policy; `None` on a machine without
 /// IPsec.
 pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
-    is_in_use().then(netlink::changed_ipsec_policies)
+    is_xfrm_loaded().then(netlink::changed_ipsec_policies)
 }
 
 fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
-    if !is_in_use() {
+    if !is_xfrm_loaded() {
         return Ok(());
     }
     let kernel = Netlink::ipsec()?;
     let all = kernel.request(&message(XFRM_MSG_GETPOLICY, libc::NLM_F_DUMP, &[&[0; 64]]))?;
     let all = all.iter().map(|policy| Policy::read(policy)).collect::<io::Result<Vec<_>>>()?;
-    let (ours, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|policy| policy.is_of(group));
+    let (ours, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|policy| policy.belongs_to(group));
     if !others.iter().any(Policy::is_ipv6) {
         wanted.clear();
     }
@@ -136,7 +137,7 @@ fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
 
 /// Returns true if the kernel's XFRM module is loaded. This reads /proc, because opening an XFRM
 /// socket would load the module on a machine without IPsec.
-fn is_in_use() -> bool {
+fn is_xfrm_loaded() -> bool {
     let protocol = libc::NETLINK_XFRM.to_string();
     let sockets = fs::read_to_string("/proc/thread-self/net/netlink").unwrap_or_default();
     // Once the module is loaded, its kernel-side netlink socket appears in this list.

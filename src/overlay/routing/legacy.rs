@@ -8,7 +8,7 @@ use std::io;
 use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
 
 /// The protocol number (`FRA_PROTOCOL`) that identifies the policy rules of version 0.1.
-const RULES: u8 = 107;
+const RULE_PROTOCOL: u8 = 107;
 const FRA_PROTOCOL: u16 = 21;
 const FR_ACT_BLACKHOLE: u8 = 6;
 /// The metric that identifies the `unreachable` routes of version 0.1.
@@ -38,7 +38,8 @@ fn remove_rules(kernel: &Netlink, family: u8) -> io::Result<()> {
         rules => rules?,
     };
     rules.retain(|rule| {
-        rule.get(12..).and_then(|attributes| value(attributes, FRA_PROTOCOL)) == Some(&[RULES])
+        rule.get(12..).and_then(|attributes| value(attributes, FRA_PROTOCOL))
+            == Some(&[RULE_PROTOCOL])
     });
     // Delete the blackhole rules first. The other rules are exceptions to them, without which the
     // machine could not reach itself. Byte 7 of a rule is its action.

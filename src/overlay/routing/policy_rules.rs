@@ -29,7 +29,7 @@ const FRA_PROTOCOL: u16 = 21;
 const FR_ACT_TO_TBL: u8 = 1;
 
 /// Length of a rule's header.
-const HEADER: usize = 12;
+const HEADER_LEN: usize = 12;
 
 /// Returns the number of the routing table for an interface of hushwire.
 pub fn table(interface: &str) -> u32 {
@@ -42,7 +42,7 @@ struct Rule(Vec<u8>);
 
 impl Rule {
     fn attributes(&self) -> &[u8] {
-        self.0.get(HEADER..).unwrap_or_default()
+        self.0.get(HEADER_LEN..).unwrap_or_default()
     }
 
     /// Returns the rule's priority number. The kernel omits the attribute for priority 0.
@@ -71,7 +71,7 @@ impl Rule {
 /// Returns the rules of an address family in evaluation order; `None` if the kernel lacks policy
 /// routing or this family.
 fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
-    let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; HEADER - 1]]);
+    let list = message(libc::RTM_GETRULE, libc::NLM_F_DUMP, &[&[family], &[0; HEADER_LEN - 1]]);
     match kernel.request(&list) {
         Err(error) => match error.raw_os_error() {
             Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT) => Ok(None),
@@ -100,8 +100,8 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
     let first = others.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
     let wanted = first.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
     let ours = ours.into_iter().filter(|rule| rule.table() == Some(table));
-    let (right, former): (Vec<_>, Vec<_>) = ours.partition(|rule| rule.priority() == wanted);
-    if right.is_empty() {
+    let (current, outdated): (Vec<_>, Vec<_>) = ours.partition(|rule| rule.priority() == wanted);
+    if current.is_empty() {
         let header = [family, 0, 0, 0, 0, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0];
         let new = [
             attribute(FRA_PRIORITY, &wanted.to_ne_bytes()),
@@ -112,8 +112,8 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
         kernel.request(&message(libc::RTM_NEWRULE, flags, &[&header, &new.concat()]))?;
     }
     // Delete our old rule only after adding the new one, so that no packet is misrouted in between.
-    former.iter().try_for_each(|rule| rule.delete(kernel))?;
-    Ok(Some(right.is_empty() || !former.is_empty()))
+    outdated.iter().try_for_each(|rule| rule.delete(kernel))?;
+    Ok(Some(current.is_empty() || !outdated.is_empty()))
 }
 
 /// Deletes the rules for an interface or, with `None`, all of hushwire's rules whose routing table
@@ -125,11 +125,11 @@ pub fn remove(kernel: &Netlink, interface: Option<&str>) -> io::Result<()> {
     for family in [libc::AF_INET as u8, libc::AF_INET6 as u8] {
         let rules = rules(kernel, family)?.unwrap_or_default();
         for rule in rules.iter().filter(|rule| rule.is_hushwires()) {
-            let is_meant = match interface {
+            let should_delete = match interface {
                 Some(interface) => rule.table() == Some(table(interface)),
                 None => !has_routes(kernel, rule.table().unwrap_or_default())?,
             };
-            if is_meant {
+            if should_delete {
                 rule.delete(kernel)?;
             }
         }
