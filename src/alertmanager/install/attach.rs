@@ -88,7 +88,7 @@ pub(crate) fn apply(
     if restart == Restart::No || !service.should_run() {
         return Ok(Applied::Pending);
     }
-    if let Some(error) = wrapped.restart_obstacle(matches!(mode, Some(Mode::Overlay { .. }))) {
+    if let Some(error) = wrapped.restart_error(matches!(mode, Some(Mode::Overlay { .. }))) {
         let error = io::Error::other(format!("{name} runs, but would not start again: {error}"));
         return Err(unchanged(error));
     }

@@ -56,7 +56,7 @@ impl Plan {
             plan.add(service, &addresses);
         }
         for (service, _) in &plan.services {
-            if let Some(error) = service.restart_obstacle(false) {
+            if let Some(error) = service.restart_error(false) {
                 let name = service.name();
                 plan.obstacles
                     .push(format!("{name} would not start again: {error}\nFix that first."));

@@ -33,7 +33,7 @@ const FEATURES: &str = "--enable-feature";
 ///
 /// `process` is Alertmanager, or a program that has started it. `arguments`, if given, replace
 /// Alertmanager's current arguments. The result is also `None` if no copy can be started.
-pub(crate) fn obstacle(
+pub(crate) fn start_error(
     process: Process,
     arguments: Option<&[OsString]>,
     has_cluster: bool,

@@ -102,7 +102,7 @@ impl ChildMember<'_> {
     /// Tries a copy of Alertmanager, and returns true if it starts. Each new error is logged.
     fn rehearse(&mut self) -> bool {
         let has_cluster = true;
-        let Some(error) = rehearsal::obstacle(self.process(), None, has_cluster) else {
+        let Some(error) = rehearsal::start_error(self.process(), None, has_cluster) else {
             return true;
         };
 

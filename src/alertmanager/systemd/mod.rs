@@ -317,8 +317,8 @@ impl Service {
 
     /// Returns Alertmanager's own error message if it runs now, but would fail to restart.
     /// `has_cluster` says whether to try it with clustering enabled.
-    pub(crate) fn restart_obstacle(&self, has_cluster: bool) -> Option<String> {
-        rehearsal::obstacle(self.process()?, self.next_arguments().as_deref(), has_cluster)
+    pub(crate) fn restart_error(&self, has_cluster: bool) -> Option<String> {
+        rehearsal::start_error(self.process()?, self.next_arguments().as_deref(), has_cluster)
     }
 
     /// Writes the service's record, or deletes it if `mode` is `None`. This takes effect with a
