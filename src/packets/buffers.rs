@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::sys::tun;
 
 /// Size of the largest packet with its virtio header. Joined datagrams are not larger.
-pub(super) const BUFFER: usize = tun::HEADROOM + (1 << 16);
+pub(super) const BUFFER_LEN: usize = tun::HEADROOM + (1 << 16);
 /// Maximum number of spare buffers, which is more than one TCP stream needs.
 ///
 /// It is also the queue length from which short packets are copied into smaller buffers.
@@ -27,11 +27,11 @@ pub(super) struct Buffers {
 
 impl Buffers {
     pub(super) fn take(&mut self) -> Vec<u8> {
-        self.spare.pop().unwrap_or_else(|| vec![0; BUFFER])
+        self.spare.pop().unwrap_or_else(|| vec![0; BUFFER_LEN])
     }
 
     pub(super) fn recycle(&mut self, buffer: Vec<u8>) {
-        if buffer.len() == BUFFER && self.spare.len() < MAX_SPARE {
+        if buffer.len() == BUFFER_LEN && self.spare.len() < MAX_SPARE {
             self.spare.push(buffer);
         }
     }
@@ -44,7 +44,7 @@ impl Buffers {
             self.last_busy = Some(now);
         }
         if ahead >= MAX_SPARE
-            && used < BUFFER / 2
+            && used < BUFFER_LEN / 2
             && let Some(short) = buffer.get(..used).map(<[u8]>::to_vec)
         {
             self.recycle(std::mem::replace(buffer, short));
@@ -69,7 +69,7 @@ mod tests {
         let (mut buffers, now) = (Buffers::default(), Instant::now());
         let mut taken: Vec<_> = (0..2 * MAX_SPARE).map(|_| buffers.take()).collect();
         for (ahead, buffer) in taken.iter_mut().enumerate() {
-            buffers.queued(now, buffer, BUFFER, ahead);
+            buffers.queued(now, buffer, BUFFER_LEN, ahead);
         }
         taken.into_iter().for_each(|buffer| buffers.recycle(buffer));
         // A lone large packet needs no spare buffers.
@@ -83,10 +83,10 @@ mod tests {
     #[test]
     fn short_packet_in_a_long_queue_gets_a_buffer_of_its_size() {
         let mut buffers = Buffers::default();
-        let mut buffer = vec![7; BUFFER];
+        let mut buffer = vec![7; BUFFER_LEN];
         buffers.queued(Instant::now(), &mut buffer, 3000, MAX_SPARE);
         assert_eq!(buffer, [7; 3000]);
         buffers.recycle(buffer);
-        assert_eq!(buffers.spare.iter().map(Vec::len).collect::<Vec<_>>(), [BUFFER]);
+        assert_eq!(buffers.spare.iter().map(Vec::len).collect::<Vec<_>>(), [BUFFER_LEN]);
     }
 }

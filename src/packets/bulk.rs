@@ -84,10 +84,10 @@ impl Bulk {
 
     /// Returns the oldest packet, and true if its sender must slow down.
     pub(super) fn pop(&mut self, now: Instant) -> Option<(Packet, bool)> {
-        let (read, packet) = self.waiting.pop_front()?;
+        let (queued_at, packet) = self.waiting.pop_front()?;
         self.bytes -= packet.buffer.len();
         let must_slow_down = packet.offload.is_large()
-            && now.saturating_duration_since(read) >= MAX_WAIT
+            && now.saturating_duration_since(queued_at) >= MAX_WAIT
             && self.last_signal.is_none_or(|last| now >= last + SIGNAL_INTERVAL)
             && self.bytes_of_flow(&packet.headers) > FAIR_SHARE;
         if must_slow_down {

@@ -29,12 +29,13 @@ pub async fn send(
     members: &[(PublicKey, SocketAddr)],
 ) -> Result<(), Ended> {
     let mut probes = Vec::new();
-    for any in [IpAddr::from(Ipv4Addr::UNSPECIFIED), Ipv6Addr::UNSPECIFIED.into()] {
-        let members = members.iter().filter(|(_, address)| address.is_ipv4() == any.is_ipv4());
+    for unspecified in [IpAddr::from(Ipv4Addr::UNSPECIFIED), Ipv6Addr::UNSPECIFIED.into()] {
+        let members =
+            members.iter().filter(|(_, address)| address.is_ipv4() == unspecified.is_ipv4());
         let members: Vec<_> = members.copied().collect();
         // A new socket makes each probe a new flow for a stateful firewall.
         if !members.is_empty()
-            && let Ok(socket) = open(any, interface)
+            && let Ok(socket) = open(unspecified, interface)
         {
             probes.push((socket, members));
         }
@@ -67,8 +68,8 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
 ///
 /// This fails if the interface is in another namespace, and before Linux 5.7, which requires a
 /// capability for it.
-fn open(any: IpAddr, interface: &str) -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind((any, 0))?;
+fn open(unspecified: IpAddr, interface: &str) -> io::Result<UdpSocket> {
+    let socket = UdpSocket::bind((unspecified, 0))?;
     socket.set_nonblocking(true)?;
     sys::bind_to_interface(socket.as_fd(), interface)?;
     Ok(socket)

@@ -16,7 +16,7 @@ use crate::tunnel::Device;
 /// The main thread must send a command at least this often, to prove that it does not hang.
 pub(crate) const COMMAND_INTERVAL: Duration = Duration::from_secs(2);
 /// The minimum time between two health checks. While something is wrong, they run at this interval.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The reasons to wake the main thread.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Alarms {
 pub(super) struct IdleWatch {
     watchdog: OwnedFd,
     alarms: Arc<Alarms>,
-    last_look: Instant,
+    last_check: Instant,
     last_command: Instant,
     is_calm: bool,
 }
@@ -39,7 +39,7 @@ impl IdleWatch {
     pub(super) fn new(now: Instant, watchdog: OwnedFd, alarms: Arc<Alarms>) -> Self {
         // Wake the main thread, so that it reads the initial health of the peers.
         alarms.health.notify_one();
-        Self { watchdog, alarms, last_look: now, last_command: now, is_calm: false }
+        Self { watchdog, alarms, last_check: now, last_command: now, is_calm: false }
     }
 
     pub(super) fn command_received(&mut self, now: Instant) {
@@ -51,20 +51,20 @@ impl IdleWatch {
         self.last_command = now;
     }
 
-    /// Returns the latest time for the next [`Self::look`].
+    /// Returns the latest time for the next [`Self::poll`].
     pub(super) fn deadline(&self) -> Instant {
-        self.last_look + if self.is_calm { watchdog::FEED_INTERVAL } else { LOOK_INTERVAL }
+        self.last_check + if self.is_calm { watchdog::FEED_INTERVAL } else { CHECK_INTERVAL }
     }
 
     /// Raises alarms, and feeds the watchdog unless the main thread hangs.
-    pub(super) fn look(&mut self, now: Instant, device: &mut Device) {
+    pub(super) fn poll(&mut self, now: Instant, device: &mut Device) {
         if device.take_dialed() {
             self.alarms.dialed.notify_one();
         }
-        if now < self.last_look + LOOK_INTERVAL {
+        if now < self.last_check + CHECK_INTERVAL {
             return;
         }
-        self.last_look = now;
+        self.last_check = now;
         if !self.is_main_thread_late(now) {
             watchdog::feed(&self.watchdog);
         }
@@ -77,6 +77,6 @@ impl IdleWatch {
     }
 
     fn is_main_thread_late(&self, now: Instant) -> bool {
-        now >= self.last_command + COMMAND_INTERVAL + LOOK_INTERVAL
+        now >= self.last_command + COMMAND_INTERVAL + CHECK_INTERVAL
     }
 }

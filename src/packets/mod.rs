@@ -29,7 +29,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tracing::{debug, trace};
 
-use self::buffers::{BUFFER, Buffers};
+use self::buffers::{BUFFER_LEN, Buffers};
 use self::bulk::{Bulk, Packet};
 use self::idle::IdleWatch;
 pub(crate) use self::idle::{Alarms, COMMAND_INTERVAL};
@@ -56,7 +56,7 @@ mod timer;
 pub use {crate::compat::stream, egress_probe as way_out, tcp::transport as tcp_transport};
 
 /// Maximum number of packets to read or datagrams to receive before other work.
-const BATCH: usize = 64;
+const MAX_BATCH: usize = 64;
 /// How many bytes of bulk traffic the loop seals before it turns to other work. The last packet may
 /// exceed this by 64 KiB.
 const SEAL_BUDGET: usize = 32 << 10;
@@ -70,7 +70,7 @@ const RECEIVE_BUDGET: usize = 192 << 10;
 const RESET_AFTER: Duration = Duration::from_secs(3);
 
 /// The epoll(7) tokens of the event sources. The UDP sockets have 0 and 1, and the tokens of TCP
-/// connections begin at [`connections::FIRST_NUMBER`].
+/// connections begin at [`connections::FIRST_TOKEN`].
 const TUN: u64 = 2;
 const COMMANDS: u64 = 3;
 const TIMER: u64 = 4;
@@ -155,7 +155,7 @@ impl Handle {
         run: impl FnOnce(&Device, Instant) -> T + Send + 'static,
     ) -> Result<T, Ended> {
         let finish = |packets: &mut PacketLoop, now| {
-            packets.is_ended = true;
+            packets.is_stopped = true;
             run(&packets.device, now)
         };
         self.commands.run(finish).await
@@ -202,7 +202,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.command(|packets, _| packets.is_ended = true);
+        self.command(|packets, _| packets.is_stopped = true);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -223,16 +223,16 @@ pub fn start(
     let wake = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
     let epoll = Arc::new(epoll::create(epoll::CreateFlags::CLOEXEC)?);
     let timer = Timer::new()?;
-    for (fd, number) in [(wake.as_fd(), COMMANDS), (timer.as_fd(), TIMER)] {
-        let number = epoll::EventData::new_u64(number);
-        epoll::add(&epoll, fd, number, epoll::EventFlags::IN)?;
+    for (fd, token) in [(wake.as_fd(), COMMANDS), (timer.as_fd(), TIMER)] {
+        let token = epoll::EventData::new_u64(token);
+        epoll::add(&epoll, fd, token, epoll::EventFlags::IN)?;
     }
     let mut packets = PacketLoop {
         device,
         udp: None,
         tun: None,
         is_tun_paused: false,
-        tun_lost: None,
+        tun_down_since: None,
         tcp: Connections::new(epoll.clone()),
         epoll,
         timer,
@@ -242,8 +242,8 @@ pub fn start(
         notices,
         bulk: Bulk::default(),
         buffers: Buffers::default(),
-        received: vec![0; BUFFER],
-        is_ended: false,
+        received: vec![0; BUFFER_LEN],
+        is_stopped: false,
     };
     let thread = std::thread::Builder::new().name("packets".into()).spawn(move || {
         if let Err(error) = scheduler::take_short_slices() {
@@ -260,7 +260,7 @@ struct PacketLoop {
     tun: Option<Tun>,
     is_tun_paused: bool,
     /// The time since which there is no TUN, or its interface is down.
-    tun_lost: Option<Instant>,
+    tun_down_since: Option<Instant>,
     /// Waits for the TUN, the sockets, the timer and `wake`.
     epoll: Arc<OwnedFd>,
     timer: Timer,
@@ -275,7 +275,7 @@ struct PacketLoop {
     buffers: Buffers,
     /// The buffer for datagrams.
     received: Vec<u8>,
-    is_ended: bool,
+    is_stopped: bool,
 }
 
 impl PacketLoop {
@@ -285,7 +285,7 @@ impl PacketLoop {
         self.set_tun(now, tun);
         self.set_udp(now, udp);
         let mut ready = Vec::with_capacity(MAX_READY);
-        while !self.is_ended {
+        while !self.is_stopped {
             self.wait(now, &mut ready);
             // Read the system clock first. In the opposite order, a pause between the two readings
             // would look as if the system clock had jumped ahead.
@@ -297,27 +297,27 @@ impl PacketLoop {
             if self.device.next_timeout().is_some_and(|due| due + QUIET_SLACK <= now) {
                 self.device.handle_timeout(now);
             }
-            let is_alone = ready.len() == 1;
+            let is_only_event = ready.len() == 1;
             for event in ready.drain(..) {
-                if self.is_ended {
+                if self.is_stopped {
                     break;
                 }
                 match event.data.u64() {
                     // A command has paused the TUN since epoll reported it.
                     TUN if self.is_tun_paused => {}
-                    TUN => self.read(now, is_alone),
+                    TUN => self.read(now, is_only_event),
                     COMMANDS => self.run_commands(now),
                     // The timer only wakes the loop. `handle_timeout` below does the work.
                     TIMER => {}
-                    number @ connections::FIRST_NUMBER.. => self.receive_tcp(now, number),
-                    socket => self.receive(now, socket as usize, is_alone),
+                    token @ connections::FIRST_TOKEN.. => self.receive_tcp(now, token),
+                    socket => self.receive(now, socket as usize, is_only_event),
                 }
             }
             self.device.handle_timeout(now);
             self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
             self.seal_bulk(now);
             if let Some(idle) = &mut self.idle {
-                idle.look(now, &mut self.device);
+                idle.poll(now, &mut self.device);
             }
             // `receive` has written its packets. Commands and the device itself may have queued
             // others.
@@ -333,8 +333,8 @@ impl PacketLoop {
         if self.timer.is_quiet() {
             self.device.refresh_timeout(now);
         }
-        let look = self.idle.as_ref().map(IdleWatch::deadline);
-        let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), look];
+        let idle_check = self.idle.as_ref().map(IdleWatch::deadline);
+        let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), idle_check];
         let timeout = self.timer.prepare(now, deadlines.into_iter().flatten().min());
         let timeout = if self.bulk.is_empty() { timeout } else { Some(Timespec::default()) };
         let space = rustix::buffer::spare_capacity(ready);
@@ -344,11 +344,11 @@ impl PacketLoop {
 
     // From Alertmanager to its peers.
 
-    /// Reads packets from the TUN. `is_alone` is true if no other event source is ready.
+    /// Reads packets from the TUN. `is_only_event` is true if no other event source is ready.
     ///
     /// The first packet is sent before more are read, because it is usually the only one.
-    fn read(&mut self, now: Instant, is_alone: bool) {
-        for number in 0..BATCH {
+    fn read(&mut self, now: Instant, is_only_event: bool) {
+        for index in 0..MAX_BATCH {
             let Some(tun) = &self.tun else { return };
             let mut buffer = self.buffers.take();
             let (offload, length) = match tun.recv(&mut buffer) {
@@ -367,9 +367,9 @@ impl PacketLoop {
                 Some(headers) => {
                     trace!(?headers, "packet read from the TUN");
                     self.seal_or_queue(now, Packet { offload, headers, buffer });
-                    if number == 0 {
+                    if index == 0 {
                         self.send(now);
-                        if is_alone && self.bulk.is_empty() && self.timer.is_quiet() {
+                        if is_only_event && self.bulk.is_empty() && self.timer.is_quiet() {
                             // Skip a read that would probably find nothing. If another packet is
                             // waiting, epoll reports it at once.
                             return;
@@ -404,7 +404,7 @@ impl PacketLoop {
         while bytes < SEAL_BUDGET
             && let Some((packet, must_slow_down)) = self.bulk.pop(now)
         {
-            bytes += packet.headers.length.max(SEAL_BUDGET / BATCH);
+            bytes += packet.headers.length.max(SEAL_BUDGET / MAX_BATCH);
             self.seal(now, packet, must_slow_down);
         }
     }
@@ -453,8 +453,8 @@ impl PacketLoop {
     // From the peers to Alertmanager.
 
     /// Receives datagrams from a socket, makes the device open them, and writes the packets.
-    /// `is_alone` says that there was no other work.
-    fn receive(&mut self, now: Instant, socket: usize, is_alone: bool) {
+    /// `is_only_event` says that there was no other work.
+    fn receive(&mut self, now: Instant, socket: usize, is_only_event: bool) {
         let mut bytes = 0;
         while bytes < RECEIVE_BUDGET {
             let Some(udp) = &self.udp else { return };
@@ -469,10 +469,10 @@ impl PacketLoop {
             trace!(from = %received.from.address, bytes = received.len(), "datagrams received");
             let (contents, size) = received.burst();
             self.device.handle_burst(now, received.from, received.ecn, contents, size);
-            bytes += received.len().max(RECEIVE_BUDGET / BATCH);
+            bytes += received.len().max(RECEIVE_BUDGET / MAX_BATCH);
             // Skip the next read if it would probably find nothing: this was a single datagram, and
             // the loop had no other work during which more could have queued up.
-            let is_last = !received.is_joined() && is_alone && self.bulk.is_empty();
+            let is_last = !received.is_joined() && is_only_event && self.bulk.is_empty();
             self.write(now);
             if is_last {
                 return;
@@ -481,8 +481,8 @@ impl PacketLoop {
     }
 
     /// Receives datagrams from the TCP connection with this epoll token, and writes their packets.
-    fn receive_tcp(&mut self, now: Instant, number: u64) {
-        let stream = Stream((number - connections::FIRST_NUMBER) as u32);
+    fn receive_tcp(&mut self, now: Instant, token: u64) {
+        let stream = Stream((token - connections::FIRST_TOKEN) as u32);
         self.tcp.serve(now, &mut self.device, stream, &mut self.received);
         self.write(now);
     }
@@ -491,16 +491,16 @@ impl PacketLoop {
     fn write(&mut self, now: Instant) {
         let mut failed = 0;
         let mut resets = Vec::new();
-        let must_reset = self.tun_lost.is_some_and(|lost| now >= lost + RESET_AFTER);
+        let must_reset = self.tun_down_since.is_some_and(|since| now >= since + RESET_AFTER);
         while let Some(packet) = self.device.poll_packet() {
             let written = self.tun.as_ref().map(|tun| tun.send(&packet.header, packet.parts()));
             if matches!(written, Some(Ok(()))) {
-                self.tun_lost = None;
+                self.tun_down_since = None;
             } else {
                 trace!(?written, "packet not written to the TUN");
-                self.tun_lost.get_or_insert(now);
+                self.tun_down_since.get_or_insert(now);
                 failed += packet.packets();
-                if must_reset && let Some(reset) = packet.parts().next().and_then(reset::of) {
+                if must_reset && let Some(reset) = packet.parts().next().and_then(reset::for_syn) {
                     resets.push(reset);
                 }
             }
@@ -531,15 +531,15 @@ impl PacketLoop {
     }
 
     fn set_tun(&mut self, now: Instant, tun: Option<Tun>) {
-        if let Some(before) = self.tun.take() {
+        if let Some(previous) = self.tun.take() {
             // Closing our descriptor does not remove the TUN from epoll while a duplicate is open.
-            let _ = epoll::delete(&self.epoll, before.as_fd());
+            let _ = epoll::delete(&self.epoll, previous.as_fd());
         }
         if let Some(tun) = &tun {
             self.device.set_offload(tun.offload());
-            self.wait_for(tun.as_fd(), TUN);
+            self.register(tun.as_fd(), TUN);
         }
-        self.tun_lost = tun.is_none().then_some(now);
+        self.tun_down_since = tun.is_none().then_some(now);
         self.is_tun_paused = false;
         self.tun = tun;
     }
@@ -549,27 +549,27 @@ impl PacketLoop {
         let Some(tun) = &self.tun else { return };
         let _ = epoll::delete(&self.epoll, tun.as_fd());
         if !is_paused {
-            self.wait_for(tun.as_fd(), TUN);
+            self.register(tun.as_fd(), TUN);
         }
     }
 
     fn set_udp(&mut self, now: Instant, udp: Option<Arc<Udp>>) {
-        if let Some(before) = self.udp.take() {
-            for (_, fd) in before.fds() {
+        if let Some(previous) = self.udp.take() {
+            for (_, fd) in previous.fds() {
                 let _ = epoll::delete(&self.epoll, fd);
             }
         }
         for (index, fd) in udp.iter().flat_map(|udp| udp.fds()) {
-            self.wait_for(fd, index as u64);
+            self.register(fd, index as u64);
         }
         self.device.set_underlay(now, udp.as_ref().map(|udp| udp.port()));
         self.udp = udp;
         self.send(now);
     }
 
-    fn wait_for(&self, fd: impl AsFd, number: u64) {
-        let number = epoll::EventData::new_u64(number);
-        if let Err(error) = epoll::add(&self.epoll, fd, number, epoll::EventFlags::IN) {
+    fn register(&self, fd: impl AsFd, token: u64) {
+        let token = epoll::EventData::new_u64(token);
+        if let Err(error) = epoll::add(&self.epoll, fd, token, epoll::EventFlags::IN) {
             tracing::error!(%error, "cannot wait for packets");
         }
     }

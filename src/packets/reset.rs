@@ -7,7 +7,7 @@ use crate::net::ip::Headers;
 use crate::net::tcp::{SYN, Segment};
 
 /// Returns the RST for a packet, if that is a SYN.
-pub(super) fn of(packet: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn for_syn(packet: &[u8]) -> Option<Vec<u8>> {
     let syn = Segment::of(&Headers::of(packet)?, packet).filter(|segment| segment.flags == SYN)?;
     syn.reset().to_packet()
 }

@@ -75,11 +75,11 @@ impl Timer {
         }
         // A value of zero disarms the timerfd, so a deadline in the past becomes 1 ns. A deadline
         // that is too far away for the kernel is treated as none.
-        let stop = Timespec::default();
+        let zero = Timespec::default();
         let left =
             until.map(|until| until.saturating_duration_since(now).max(Duration::from_nanos(1)));
-        let it_value = left.and_then(|left| left.try_into().ok()).unwrap_or(stop);
-        let time = Itimerspec { it_interval: stop, it_value };
+        let it_value = left.and_then(|left| left.try_into().ok()).unwrap_or(zero);
+        let time = Itimerspec { it_interval: zero, it_value };
         if time::timerfd_settime(&self.fd, TimerfdTimerFlags::empty(), &time).is_ok() {
             self.until = until;
         }

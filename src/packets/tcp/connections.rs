@@ -21,7 +21,7 @@ use crate::sys::udp::Sent;
 use crate::tunnel::{Device, PublicKey};
 
 /// The first epoll(7) token for TCP connections. Each connection adds its stream number to it.
-pub(in crate::packets) const FIRST_NUMBER: u64 = 1 << 32;
+pub(in crate::packets) const FIRST_TOKEN: u64 = 1 << 32;
 /// Maximum number of connections per peer. A peer needs one, and a second while it replaces the
 /// first.
 const MAX_PER_PEER: usize = 4;
@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(in crate::packets) struct Connections {
     epoll: Arc<OwnedFd>,
-    last: u32,
+    last_stream: u32,
     open: BTreeMap<Stream, Connection>,
     /// The deadline of each open connection, the earliest first.
     deadlines: BTreeSet<(Instant, Stream)>,
@@ -41,7 +41,7 @@ pub(in crate::packets) struct Connections {
     /// Dialers that sleep as long as UDP works with their peer, and the peer has not connected.
     until_needed: Vec<(PublicKey, oneshot::Sender<()>)>,
     /// When `until_needed` was last checked; `None` if it is empty.
-    checked: Option<Instant>,
+    last_check: Option<Instant>,
 }
 
 struct Connection {
@@ -61,19 +61,19 @@ impl Connections {
     pub(in crate::packets) fn new(epoll: Arc<OwnedFd>) -> Self {
         Self {
             epoll,
-            last: 0,
+            last_stream: 0,
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             until_closed: Vec::new(),
             until_needed: Vec::new(),
-            checked: None,
+            last_check: None,
         }
     }
 
     /// Returns a new identifier for a connection.
     pub(in crate::packets) fn next_stream(&mut self) -> Stream {
-        self.last = self.last.wrapping_add(1);
-        Stream(self.last)
+        self.last_stream = self.last_stream.wrapping_add(1);
+        Stream(self.last_stream)
     }
 
     /// Adds a connection, and closes the peer's oldest one if it has too many.
@@ -89,7 +89,7 @@ impl Connections {
     ) -> oneshot::Receiver<bool> {
         let framed = Framed::new(socket);
         let (end, ended) = oneshot::channel();
-        if let Err(error) = epoll::add(&*self.epoll, &framed, number(stream), EventFlags::IN) {
+        if let Err(error) = epoll::add(&*self.epoll, &framed, token(stream), EventFlags::IN) {
             debug!(%error, "cannot wait for a TCP connection");
             return ended;
         }
@@ -97,9 +97,9 @@ impl Connections {
         self.deadlines.insert((deadline, stream));
         self.open
             .insert(stream, Connection { framed, peer, endpoint, deadline, is_full: false, end });
-        let mut others = self.open.iter().filter(|(_, connection)| connection.peer == peer);
-        if let Some((&oldest, _)) = others.next()
-            && others.count() >= MAX_PER_PEER
+        let mut same_peer = self.open.iter().filter(|(_, connection)| connection.peer == peer);
+        if let Some((&oldest, _)) = same_peer.next()
+            && same_peer.count() >= MAX_PER_PEER
         {
             self.close(device, oldest, "the peer has too many");
         }
@@ -159,7 +159,7 @@ impl Connections {
         let _ = epoll::delete(&*self.epoll, &connection.framed);
         self.deadlines.remove(&(connection.deadline, stream));
         device.close_stream(stream);
-        let _ = connection.end.send(connection.framed.is_heard());
+        let _ = connection.end.send(connection.framed.has_received());
         self.until_closed.clear();
     }
 
@@ -176,12 +176,12 @@ impl Connections {
         dialer: oneshot::Sender<()>,
     ) {
         self.until_needed.push((peer, dialer));
-        self.checked.get_or_insert(now);
+        self.last_check.get_or_insert(now);
     }
 
     /// Returns the latest time for the next [`Self::handle_timeout`].
     pub(in crate::packets) fn next_timeout(&self) -> Option<Instant> {
-        let check = self.checked.map(|checked| checked + CHECK_INTERVAL);
+        let check = self.last_check.map(|checked| checked + CHECK_INTERVAL);
         self.deadlines.first().map(|(deadline, _)| *deadline).into_iter().chain(check).min()
     }
 
@@ -199,11 +199,11 @@ impl Connections {
             // passed because this process was paused, and not because the peer was silent.
             self.serve(now, device, stream, buffer);
         }
-        if self.checked.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
+        if self.last_check.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
             self.until_needed.retain(|(peer, dialer)| {
                 !dialer.is_closed() && device.is_up_by_udp(now, peer) && !device.has_stream(peer)
             });
-            self.checked = (!self.until_needed.is_empty()).then_some(now);
+            self.last_check = (!self.until_needed.is_empty()).then_some(now);
         }
     }
 }
@@ -216,13 +216,13 @@ impl Connection {
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             let events = if is_full { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
             // It fails only for a socket that is not registered.
-            let _ = epoll::modify(epoll, &self.framed, number(stream), events);
+            let _ = epoll::modify(epoll, &self.framed, token(stream), events);
         }
     }
 }
 
-fn number(stream: Stream) -> EventData {
-    EventData::new_u64(FIRST_NUMBER + u64::from(stream.0))
+fn token(stream: Stream) -> EventData {
+    EventData::new_u64(FIRST_TOKEN + u64::from(stream.0))
 }
 
 #[cfg(test)]

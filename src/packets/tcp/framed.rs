@@ -39,7 +39,7 @@ pub(super) struct Framed {
     queued: usize,
     /// The beginning of the next frame from the peer.
     partial: Vec<u8>,
-    is_heard: bool,
+    has_received: bool,
     has_reported: bool,
 }
 
@@ -57,7 +57,7 @@ impl Framed {
             unsent: VecDeque::new(),
             queued: 0,
             partial: Vec::new(),
-            is_heard: false,
+            has_received: false,
             has_reported: false,
         }
     }
@@ -118,7 +118,7 @@ impl Framed {
         let mut complete = 0;
         for datagram in split(&self.partial) {
             complete += PREFIX_LEN + datagram.len();
-            self.is_heard = true;
+            self.has_received = true;
             self.has_reported |= datagram.len() == REPORT_LEN;
             handle(datagram);
         }
@@ -132,8 +132,8 @@ impl Framed {
     }
 
     /// Returns true if a datagram has arrived.
-    pub(super) fn is_heard(&self) -> bool {
-        self.is_heard
+    pub(super) fn has_received(&self) -> bool {
+        self.has_received
     }
 }
 

@@ -122,9 +122,9 @@ pub async fn accepted(
     mut socket: TcpStream,
     address: SocketAddr,
 ) -> Result<Option<TcpConnection>, Ended> {
-    let until = Instant::now() + INITIATION_TIMEOUT;
+    let deadline = Instant::now() + INITIATION_TIMEOUT;
     for _ in 0..MAX_INITIATIONS {
-        let Ok(Some(initiation)) = timeout_at(until, read_initiation(&mut socket)).await else {
+        let Ok(Some(initiation)) = timeout_at(deadline, read_initiation(&mut socket)).await else {
             break;
         };
         let Ok(offered) = socket.into_std() else { break };
