@@ -84,14 +84,15 @@ impl Flags {
             let words = expand(argument, directory, &mut files_left);
             let mut others = Vec::new();
             for word in &words {
-                if !flags.take_address(word, &mut awaits_value) {
+                if !flags.record_address_flag(word, &mut awaits_value) {
                     others.push(word.clone());
                 }
             }
 
             // Pass an `@file` on unexpanded only if it is a regular file. If it is a pipe, we have
             // drained it, and Alertmanager could not read it again.
-            let is_file = included(argument).is_some_and(|path| directory.join(path).is_file());
+            let is_file =
+                included_path(argument).is_some_and(|path| directory.join(path).is_file());
             if is_file && others == words && !words.iter().any(|word| word == "--") {
                 flags.others.push(argument.clone());
             } else {
@@ -103,7 +104,7 @@ impl Flags {
     }
 
     /// Records an address flag or its value. Returns false for any other argument.
-    fn take_address(&mut self, word: &OsStr, awaits_value: &mut bool) -> bool {
+    fn record_address_flag(&mut self, word: &OsStr, awaits_value: &mut bool) -> bool {
         let word = word.to_string_lossy();
         if std::mem::take(awaits_value)
             && !word.starts_with('-')
@@ -145,23 +146,23 @@ impl Flags {
     /// All spellings of "all addresses" give `[::]`, the dual-stack socket that Go opens for them.
     /// A host name is one of those spellings, because memberlist does not resolve it.
     pub(crate) fn listen_address(&self) -> Option<SocketAddr> {
-        let everywhere = |port| SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
-        let Some(text) = self.value(LISTEN) else { return Some(everywhere(DEFAULT_GOSSIP_PORT)) };
+        let wildcard = |port| SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
+        let Some(text) = self.value(LISTEN) else { return Some(wildcard(DEFAULT_GOSSIP_PORT)) };
         let port = text.rsplit_once(':')?.1.parse().ok()?;
         Some(
             parse_address(&text)
                 .filter(|address| !address.ip().is_unspecified())
-                .unwrap_or(everywhere(port)),
+                .unwrap_or(wildcard(port)),
         )
     }
 
     /// Returns true if these flags make Alertmanager bind a socket to this address.
     pub(crate) fn listens_on(&self, socket: SocketAddr) -> bool {
         // On a kernel without IPv6, the socket for all addresses is `0.0.0.0`.
-        let is_everywhere =
+        let is_wildcard =
             |address: SocketAddr| address.ip().is_unspecified() && address.port() == socket.port();
         self.listen_address()
-            .is_some_and(|own| own == socket || is_everywhere(own) && is_everywhere(socket))
+            .is_some_and(|own| own == socket || is_wildcard(own) && is_wildcard(socket))
     }
 
     /// Returns the gossip port; `None` if that is closed.
@@ -236,8 +237,8 @@ impl Flags {
     /// members on the overlay and outside it, and the firewall needs no exception.
     pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
         // `0.0.0.0` covers IPv6 too, because Go opens a dual-stack socket for it.
-        let everywhere = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());
-        let mut flags = vec![format!("{LISTEN}={everywhere}")];
+        let wildcard = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());
+        let mut flags = vec![format!("{LISTEN}={wildcard}")];
         match step {
             Migration::Listen => {
                 let advertised = self.value(ADVERTISE).filter(|value| !value.is_empty());
@@ -322,14 +323,14 @@ pub(crate) fn parse_duration(mut text: &str) -> Option<Duration> {
 }
 
 /// Returns the path of an `@file` argument.
-fn included(argument: &OsStr) -> Option<&Path> {
+fn included_path(argument: &OsStr) -> Option<&Path> {
     argument.as_bytes().strip_prefix(b"@").map(|path| Path::new(OsStr::from_bytes(path)))
 }
 
 /// Returns the arguments in an `@file`. Any other argument is returned unchanged, and so is an
 /// unreadable `@file`, which Alertmanager will report.
 fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsString> {
-    let path = included(argument).filter(|_| *files_left > 0);
+    let path = included_path(argument).filter(|_| *files_left > 0);
     let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MAX_LEN)) else {
         return vec![argument.to_owned()];
     };

@@ -82,7 +82,7 @@ struct Candidate {
 }
 
 /// The gossip port of an Alertmanager on this machine, and its cluster.
-struct Local {
+struct LocalMember {
     gossip: SocketAddr,
     /// The user who owns the gossip socket; `None` if the socket is in another network namespace.
     uid: Option<u32>,
@@ -106,13 +106,13 @@ impl LiveCluster {
     pub(crate) fn of(process: Process, config: &Config) -> Option<Self> {
         let flags = process.flags();
         flags.gossip_port()?;
-        let Some(local) = Local::of(process, config) else {
+        let Some(local) = LocalMember::of(process, config) else {
             // Alertmanager does not answer yet, so assume that its configured peers are alive.
             let assumed = Self { exception: None, is_proxied: false, is_assumed: true };
-            return (!old_peers(&flags, config).is_empty()).then_some(assumed);
+            return (!peer_flags_outside_overlay(&flags, config).is_empty()).then_some(assumed);
         };
 
-        let Local { others, is_last, exception, is_proxied, is_cut_off, .. } = local;
+        let LocalMember { others, is_last, exception, is_proxied, is_cut_off, .. } = local;
         // An exception does not matter for the last member to move. It will join the others on the
         // overlay, wherever it listened before.
         let is_live = !others.is_empty() || is_last && exception.is_none();
@@ -175,18 +175,18 @@ pub(crate) fn member(config: &Config) -> Option<Process> {
 
 /// Returns true if `strict` blocks the gossip of an Alertmanager outside the overlay.
 pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
-    Local::of(process, config).is_some_and(|local| local.is_cut_off)
+    LocalMember::of(process, config).is_some_and(|local| local.is_cut_off)
 }
 
 /// Returns true if the installed rules of `strict` cover a gossip port of the caller's network
 /// namespace.
 pub(crate) fn is_covered_by_strict(gossip: SocketAddr, config: &Config) -> bool {
     let installed = overlay::installed_strict(&config.interface.name).ok().flatten();
-    installed.is_some_and(|users| covers(&users, owner(gossip), gossip, config))
+    installed.is_some_and(|users| covers(&users, listener_uid(gossip), gossip, config))
 }
 
 /// Returns the uid of the TCP listener on an address.
-fn owner(address: SocketAddr) -> Option<u32> {
+fn listener_uid(address: SocketAddr) -> Option<u32> {
     Sockets::list_all().tcp.iter().find(|socket| socket.address == address).map(|socket| socket.uid)
 }
 
@@ -200,7 +200,7 @@ pub(crate) fn next_step(
     fix: impl Fn() -> String,
 ) -> Option<NextStep> {
     candidates(config).into_iter().find_map(|Candidate { process, is_guess }| {
-        let local = Local::of(process, config)?;
+        let local = LocalMember::of(process, config)?;
         if local.others.is_empty() || local.is_cut_off {
             return None;
         }
@@ -284,10 +284,11 @@ fn warning_among(
         .flatten()
         .filter(|socket| is_covered(Some(socket.uid), socket.address))
         .map(|socket| Observed::at(&[socket.address.ip()], socket.address.port()))
-        .filter_map(|observed| Local::observe(&observed, config));
-    let members = candidates.iter().filter_map(|candidate| Local::of(candidate.process, config));
+        .filter_map(|observed| LocalMember::observe(&observed, config));
+    let members =
+        candidates.iter().filter_map(|candidate| LocalMember::of(candidate.process, config));
 
-    for Local { gossip, uid, others, .. } in members.chain(covered) {
+    for LocalMember { gossip, uid, others, .. } in members.chain(covered) {
         if others.is_empty() {
             continue;
         }
@@ -345,7 +346,9 @@ fn candidates(config: &Config) -> Vec<Candidate> {
     if processes.iter().any(|process| is_on_overlay(*process, config)) {
         return Vec::new();
     }
-    if let Some(&process) = processes.iter().find(|process| has_the_interface(**process, config)) {
+    if let Some(&process) =
+        processes.iter().find(|process| has_overlay_interface(**process, config))
+    {
         return vec![Candidate { process, is_guess: false }];
     }
 
@@ -370,7 +373,7 @@ fn candidates(config: &Config) -> Vec<Candidate> {
 }
 
 /// Returns true if the overlay interface has been moved into the container of a process.
-fn has_the_interface(process: Process, config: &Config) -> bool {
+fn has_overlay_interface(process: Process, config: &Config) -> bool {
     if process.is_in_this_namespace() {
         return false;
     }
@@ -393,7 +396,7 @@ fn advertises_published_port(process: Process, config: &Config) -> bool {
         && process.in_its_netns(|| membership::is_assigned(address)) == Some(false)
 }
 
-impl Local {
+impl LocalMember {
     /// Observes an Alertmanager process. Returns `None` if its gossip port is closed, or does not
     /// answer yet.
     fn of(process: Process, config: &Config) -> Option<Self> {
@@ -407,7 +410,7 @@ impl Local {
         let is_cut_off = !has_tls && is_covered_by_strict(gossip, config);
         let mut local = Self {
             gossip,
-            uid: owner(gossip),
+            uid: listener_uid(gossip),
             others: Vec::new(),
             is_last: false,
             exception: exception(gossip, has_tls, config),
@@ -438,8 +441,10 @@ impl Local {
             members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
         // Do not mistake a new cluster for a live one. The first member that moves joins all others
         // through the tunnel, so they list each other although they never had a peer flag.
-        let had_no_peer =
-            observed.flags.as_ref().is_some_and(|flags| old_peers(flags, config).is_empty());
+        let had_no_peer = observed
+            .flags
+            .as_ref()
+            .is_some_and(|flags| peer_flags_outside_overlay(flags, config).is_empty());
         if members.len() == 1 || self.is_cut_off && had_no_peer && has_moved_member {
             return Some(());
         }
@@ -527,7 +532,7 @@ fn is_on_overlay(process: Process, config: &Config) -> bool {
     process.flags().listen_address().is_some_and(|address| config.is_in_overlay(address.ip()))
 }
 
-fn old_peers(flags: &Flags, config: &Config) -> Vec<String> {
+fn peer_flags_outside_overlay(flags: &Flags, config: &Config) -> Vec<String> {
     flags.peers().into_iter().filter(|peer| !is_in_overlay(peer, config)).collect()
 }
 

@@ -70,11 +70,11 @@ pub(crate) struct Standing {
 }
 
 /// Why one poll has no result.
-enum Unclear {
+enum PollError {
     /// The member may be starting.
-    Yet(String),
+    Transient(String),
     /// Waiting cannot help.
-    Never(String),
+    Permanent(String),
 }
 
 impl Standing {
@@ -100,16 +100,22 @@ impl Standing {
                         return Ok(standing);
                     }
                 }
-                Err(Unclear::Yet(_)) if started.elapsed() < START_TIMEOUT => {}
-                Err(Unclear::Yet(cause) | Unclear::Never(cause)) => return Err(cause),
+                Err(PollError::Transient(_)) if started.elapsed() < START_TIMEOUT => {}
+                Err(PollError::Transient(cause) | PollError::Permanent(cause)) => {
+                    return Err(cause);
+                }
             }
             sleep(POLL_INTERVAL);
         }
     }
 
-    fn of(process: Process, config: &Config) -> Result<Self, Unclear> {
-        let silent =
-            || Unclear::Yet(format!("{} does not answer; repair or stop it", process.describe()));
+    fn of(process: Process, config: &Config) -> Result<Self, PollError> {
+        let silent = || {
+            PollError::Transient(format!(
+                "{} does not answer; repair or stop it",
+                process.describe()
+            ))
+        };
         let observed = process.in_its_netns(|| Observed::of(process)).ok_or_else(silent)?;
         // Alertmanager opens its API only after joining its peers, so it may still be starting.
         if observed.api.is_err() && !observed.is_protected() {
@@ -128,7 +134,7 @@ impl Standing {
             if let Some(peer) =
                 peers.silent.iter().find(|peer| !flags.has_tls() && !has_moved(peer.address))
             {
-                return Err(Unclear::Yet(format!(
+                return Err(PollError::Transient(format!(
                     "the Alertmanager on {} does not answer, and may be outside the overlay; repair or stop it",
                     peer.name
                 )));
@@ -179,7 +185,7 @@ impl Standing {
 
 impl Target<'_> {
     /// Returns the member's process; `None` if it is certain that none runs.
-    fn find(&self, config: &Config) -> Result<Option<Process>, Unclear> {
+    fn find(&self, config: &Config) -> Result<Option<Process>, PollError> {
         let (name, process, is_started, is_attached) = match self {
             Self::Any => return only_alertmanager(),
             Self::Unit(name) => {
@@ -187,7 +193,7 @@ impl Target<'_> {
                     Ok(service) => Some(service),
                     // A new machine has no such service yet.
                     Err(error) if error.kind() == ErrorKind::NotFound || !is_booted() => None,
-                    Err(error) => return Err(Unclear::Yet(error.to_string())),
+                    Err(error) => return Err(PollError::Transient(error.to_string())),
                 };
                 let service = service.as_ref();
                 (
@@ -200,7 +206,7 @@ impl Target<'_> {
             Self::Container(container) => {
                 let found = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)
                     .and_then(|docker| docker.selected(&container.which))
-                    .map_err(|error| Unclear::Never(error.to_string()))?
+                    .map_err(|error| PollError::Permanent(error.to_string()))?
                     .map(Inspected::new);
                 let netns = Netns::Container(container.clone());
                 (
@@ -217,11 +223,13 @@ impl Target<'_> {
             return Ok(process);
         }
         if is_started {
-            return Err(Unclear::Yet(format!("{name} runs, but no Alertmanager runs in it")));
+            return Err(PollError::Transient(format!(
+                "{name} runs, but no Alertmanager runs in it"
+            )));
         }
         match live_cluster::processes().first() {
             // Another Alertmanager runs, so the given name may be misspelled.
-            Some(other) if !is_attached => Err(Unclear::Never(format!(
+            Some(other) if !is_attached => Err(PollError::Permanent(format!(
                 "{name} does not run, but {} does. If that is the member, name it instead; otherwise start {name} \
                  first",
                 other.describe()
@@ -231,10 +239,12 @@ impl Target<'_> {
     }
 }
 
-fn only_alertmanager() -> Result<Option<Process>, Unclear> {
+fn only_alertmanager() -> Result<Option<Process>, PollError> {
     match live_cluster::processes()[..] {
         [] => Ok(None),
         [only] => Ok(Some(only)),
-        _ => Err(Unclear::Never("several Alertmanagers run; name one with --member".to_owned())),
+        _ => Err(PollError::Permanent(
+            "several Alertmanagers run; name one with --member".to_owned(),
+        )),
     }
 }

@@ -156,7 +156,7 @@ pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
     match config.strict {
         Strict::Off => Strict::Off,
         Strict::Users(_) if !shares_netns => config.strict.clone(),
-        _ if is_elsewhere(config) => Strict::Off,
+        _ if is_interface_in_other_netns(config) => Strict::Off,
         _ => Strict::Namespace,
     }
 }
@@ -165,7 +165,7 @@ pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
 pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
     // Ignore a failure to list the sockets; the running parent warns of it.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
-    let expects_member = config.interface.has_alertmanager && !is_elsewhere(config);
+    let expects_member = config.interface.has_alertmanager && !is_interface_in_other_netns(config);
     Confinement::default().update(strict, config, &sockets, expects_member)
 }
 
@@ -203,7 +203,7 @@ pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<
         ),
         Strict::Users(users)
             if config.interface.has_alertmanager
-                && !is_elsewhere(config)
+                && !is_interface_in_other_netns(config)
                 && users.iter().all(|user| accounts::uid(user).is_none()) =>
         {
             Some(format!(
@@ -217,6 +217,6 @@ pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<
 }
 
 /// Returns true if the interface is in another network namespace than hushwire.
-fn is_elsewhere(config: &Config) -> bool {
+fn is_interface_in_other_netns(config: &Config) -> bool {
     config.docker_plugin || config.interface.netns.is_some()
 }
