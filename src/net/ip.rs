@@ -83,8 +83,8 @@ impl Headers {
             is_fragment: fragment & 0x3fff != 0,
             ports: None,
         };
-        let is_whole = transport >= 20 && (transport..=packet.len()).contains(&length);
-        is_whole.then_some((headers, fragment & 0x1fff == 0))
+        let has_valid_lengths = transport >= 20 && (transport..=packet.len()).contains(&length);
+        has_valid_lengths.then_some((headers, fragment & 0x1fff == 0))
     }
 
     /// Reads IPv6 headers, as [`Headers::v4`] does.

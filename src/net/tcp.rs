@@ -10,7 +10,7 @@ pub const RST: u8 = 0x04;
 pub const ACK: u8 = 0x10;
 const FIN: u8 = 0x01;
 
-const HEADER: usize = 20;
+const HEADER_LEN: usize = 20;
 /// The receive window of a new connection on Linux.
 const WINDOW: u16 = 64_240;
 /// A maximum segment size of 1360 bytes. Some firewalls drop a SYN without this option.
@@ -32,12 +32,13 @@ impl Segment {
     pub fn of(headers: &Headers, packet: &[u8]) -> Option<Self> {
         let (source, destination) = headers.ports.filter(|_| headers.protocol == TCP)?;
         let segment = packet.get(headers.transport..)?;
-        let number = |at| segment.get(at..)?.first_chunk().map(|bytes| u32::from_be_bytes(*bytes));
+        let read_u32 =
+            |at| segment.get(at..)?.first_chunk().map(|bytes| u32::from_be_bytes(*bytes));
         Some(Self {
             from: SocketAddr::new(headers.source, source),
             to: SocketAddr::new(headers.destination, destination),
-            sequence: number(4)?,
-            acknowledged: number(8)?,
+            sequence: read_u32(4)?,
+            acknowledged: read_u32(8)?,
             flags: segment.get(13)? & (SYN | RST | ACK),
         })
     }
@@ -59,7 +60,7 @@ impl Segment {
             SYN => (WINDOW, &MSS_OPTION[..]),
             _ => (0, &[][..]),
         };
-        let length = (HEADER + options.len()) as u8;
+        let length = (HEADER_LEN + options.len()) as u8;
         let mut segment = [self.from.port().to_be_bytes(), self.to.port().to_be_bytes()].concat();
         segment.extend(self.sequence.to_be_bytes());
         segment.extend(self.acknowledged.to_be_bytes());

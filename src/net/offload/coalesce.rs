@@ -105,7 +105,11 @@ impl Joiner {
         let begin = self.used;
         self.used = (begin + headers.length).min(self.bytes.len());
         let packet = self.bytes.get(begin..self.used).unwrap_or_default();
-        let payload = self.offload.can_join(headers).then(|| payload_of(headers, packet)).flatten();
+        let payload = self
+            .offload
+            .can_join(headers)
+            .then(|| joinable_payload_offset(headers, packet))
+            .flatten();
         if let Some(payload) = payload
             && let Some(group) = self.groups.last_mut()
             && let Some(first) = self.bytes.get(group.begin..)
@@ -159,26 +163,26 @@ impl Group {
         let length = headers.length - payload;
         let transport = headers.transport;
         let pair = Pair(packet, first);
-        let ip_is_alike = if headers.source.is_ipv4() {
+        let has_same_ip_header = if headers.source.is_ipv4() {
             // Compare every field of the IPv4 header except length, identification and checksum.
-            pair.is_alike::<2>(0) && pair.is_alike::<4>(6) && pair.is_alike::<8>(12)
+            pair.is_equal::<2>(0) && pair.is_equal::<4>(6) && pair.is_equal::<8>(12)
         } else {
-            pair.is_alike::<4>(0) && pair.is_alike::<2>(6) && pair.is_alike::<32>(8)
+            pair.is_equal::<4>(0) && pair.is_equal::<2>(6) && pair.is_equal::<32>(8)
         };
         // Compare acknowledgement and data offset, window, urgent pointer and options.
         let continues = headers.protocol == UDP
             || sequence(packet, headers) == self.next_sequence
-                && pair.is_alike::<5>(transport + 8)
-                && pair.is_alike::<2>(transport + 14)
-                && pair.is_alike::<2>(transport + 18)
+                && pair.is_equal::<5>(transport + 8)
+                && pair.is_equal::<2>(transport + 14)
+                && pair.is_equal::<2>(transport + 18)
                 && (5..(payload - transport) / 4)
-                    .all(|word| pair.is_alike::<4>(transport + 4 * word));
+                    .all(|word| pair.is_equal::<4>(transport + 4 * word));
         self.is_open
             && self.packets < MAX_PACKETS
             && length <= self.size
             && self.length + length <= MAX_LENGTH
-            && ip_is_alike
-            && pair.is_alike::<4>(transport)
+            && has_same_ip_header
+            && pair.is_equal::<4>(transport)
             && continues
     }
 
@@ -239,7 +243,7 @@ impl Pair<'_> {
     /// Returns true if both packets have the same `N` bytes at an offset. The constant length lets
     /// the compiler avoid a call of `memcmp`.
     #[inline]
-    fn is_alike<const N: usize>(&self, at: usize) -> bool {
+    fn is_equal<const N: usize>(&self, at: usize) -> bool {
         chunk::<N>(self.0, at) == chunk::<N>(self.1, at)
     }
 }
@@ -259,14 +263,14 @@ impl Offload {
 
 /// Returns the offset of the payload if the packet can be joined with others.
 #[inline]
-fn payload_of(headers: &Headers, packet: &[u8]) -> Option<usize> {
+fn joinable_payload_offset(headers: &Headers, packet: &[u8]) -> Option<usize> {
     let transport = packet.get(headers.transport..)?;
     let length = if headers.protocol == UDP {
         // Do not join a datagram that has no checksum (0), because joining would give it a
         // checksum.
         let [_, _, _, _, l0, l1, c0, c1, ..] = *transport else { return None };
-        let is_whole = usize::from(u16::from_be_bytes([l0, l1])) == transport.len();
-        (is_whole && [c0, c1] != [0, 0]).then_some(8)
+        let has_valid_length = usize::from(u16::from_be_bytes([l0, l1])) == transport.len();
+        (has_valid_length && [c0, c1] != [0, 0]).then_some(8)
     } else {
         let [offset, flags] = *transport.get(12..)?.first_chunk()?;
         let is_plain = flags & !PSH == ACK && offset & 15 == 0;

@@ -50,10 +50,10 @@ impl<'a> Segments<'a> {
         let transport = usize::from(offload.csum_start);
         let checksum = (offload.flags & NEEDS_CSUM != 0)
             .then_some(transport + usize::from(offload.csum_offset));
-        if checksum.is_some_and(|at| number(packet, at).is_none()) {
+        if checksum.is_some_and(|at| read_u16(packet, at).is_none()) {
             return Err(Unusable);
         }
-        let whole = Self {
+        let unsegmented = Self {
             packet,
             protocol: headers.protocol,
             transport,
@@ -63,22 +63,22 @@ impl<'a> Segments<'a> {
             done: Some(0),
         };
         if offload.gso_type == GSO_NONE {
-            return Ok(whole);
+            return Ok(unsegmented);
         }
-        let (length, expected) = match (offload.gso_type & !GSO_ECN, headers.protocol) {
-            (GSO_TCPV4, TCP) if headers.source.is_ipv4() => (tcp_header(packet, transport), 16),
-            (GSO_TCPV6, TCP) if headers.source.is_ipv6() => (tcp_header(packet, transport), 16),
+        let (length, checksum_offset) = match (offload.gso_type & !GSO_ECN, headers.protocol) {
+            (GSO_TCPV4, TCP) if headers.source.is_ipv4() => (tcp_header_len(packet, transport), 16),
+            (GSO_TCPV6, TCP) if headers.source.is_ipv6() => (tcp_header_len(packet, transport), 16),
             (GSO_UDP_L4, UDP) => (Some(8), 6),
             _ => return Err(Unusable),
         };
         let payload = transport + length.ok_or(Unusable)?;
-        let fits = headers.transport == transport
+        let is_consistent = headers.transport == transport
             && !headers.is_fragment
-            && checksum == Some(transport + expected)
+            && checksum == Some(transport + checksum_offset)
             && offload.gso_size > 0
             && payload <= packet.len();
-        let large = Self { payload, size: offload.gso_size.into(), ..whole };
-        fits.then_some(large).ok_or(Unusable)
+        let large = Self { payload, size: offload.gso_size.into(), ..unsegmented };
+        is_consistent.then_some(large).ok_or(Unusable)
     }
 
     /// Writes the next segment to `out`, and returns its length. Returns `None` after the last one,
@@ -132,17 +132,17 @@ impl<'a> Segments<'a> {
         let (ip, transport) = segment.split_at_mut_checked(self.transport)?;
         if ip.first()? >> 4 == 4 {
             let index = (begin / self.size) as u16;
-            let id = number(ip, 4)? as u16;
-            put(ip, 2, length as u16)?;
-            put(ip, 4, id.wrapping_add(index))?;
-            put(ip, 10, 0)?;
+            let id = read_u16(ip, 4)? as u16;
+            write_u16(ip, 2, length as u16)?;
+            write_u16(ip, 4, id.wrapping_add(index))?;
+            write_u16(ip, 10, 0)?;
             let checksum = !fold(sum(ip));
-            put(ip, 10, checksum)?;
+            write_u16(ip, 10, checksum)?;
         } else {
-            put(ip, 4, (length - 40) as u16)?;
+            write_u16(ip, 4, (length - 40) as u16)?;
         }
         if self.protocol == UDP {
-            return put(transport, 4, (length - self.transport) as u16);
+            return write_u16(transport, 4, (length - self.transport) as u16);
         }
         let [_, _, _, _, s0, s1, s2, s3, _, _, _, _, _, flags, ..] = transport else { return None };
         let sequence = u32::from_be_bytes([*s0, *s1, *s2, *s3]).wrapping_add(begin as u32);
@@ -159,17 +159,17 @@ impl<'a> Segments<'a> {
 }
 
 /// Returns the length of a TCP header.
-fn tcp_header(packet: &[u8], transport: usize) -> Option<usize> {
+fn tcp_header_len(packet: &[u8], transport: usize) -> Option<usize> {
     let length = usize::from(packet.get(transport + 12)? >> 4) * 4;
     (length >= 20).then_some(length)
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u16(bytes: &[u8], at: usize) -> Option<u64> {
     let bytes = bytes.get(at..)?.first_chunk()?;
     Some(u16::from_be_bytes(*bytes).into())
 }
 
-fn put(bytes: &mut [u8], at: usize, number: u16) -> Option<()> {
-    *bytes.get_mut(at..)?.first_chunk_mut()? = number.to_be_bytes();
+fn write_u16(bytes: &mut [u8], at: usize, value: u16) -> Option<()> {
+    *bytes.get_mut(at..)?.first_chunk_mut()? = value.to_be_bytes();
     Some(())
 }
