@@ -192,9 +192,10 @@ impl Service {
     fn calls_launch_script(&self) -> bool {
         // The call may be in a file that we do not scan, so also check whether the running process
         // was started by the launcher.
-        let has_passed = || self.process().is_some_and(|process| process.launch_mode().is_some());
+        let was_started_by_launcher =
+            || self.process().is_some_and(|process| process.launch_mode().is_some());
         self.lines().iter().any(|line| line.text.contains(LAUNCH))
-            || !self.is_direct() && self.wrapper_line().is_none() && has_passed()
+            || !self.is_direct() && self.wrapper_line().is_none() && was_started_by_launcher()
     }
 
     /// Returns true if the generator's drop-in is in effect.
