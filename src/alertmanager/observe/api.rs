@@ -137,25 +137,25 @@ impl Api {
 
     /// Requests its metrics.
     pub(crate) fn metrics(&self) -> io::Result<Metrics> {
-        self.list("/metrics", &METRICS)
+        self.fetch("/metrics", &METRICS)
     }
 
     /// Requests the labels of its firing alerts.
     pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
-        let alerts = self.list("/api/v2/alerts", &ALERTS)?;
+        let alerts = self.fetch("/api/v2/alerts", &ALERTS)?;
         Ok(alerts.into_iter().map(|alert| alert.labels).collect())
     }
 
     /// Requests its flags, for a caller that cannot see its process. Returns `None` if it does not
     /// serve them, or has some in an `@file`.
     pub(crate) fn flags(&self) -> Option<Flags> {
-        let line = self.list("/debug/pprof/cmdline", &COMMAND_LINE).ok()?;
+        let line = self.fetch("/debug/pprof/cmdline", &COMMAND_LINE).ok()?;
         let (_, arguments) = line.split_once('\0').filter(|_| !line.contains("\0@"))?;
         let arguments: Vec<_> = arguments.split('\0').map(OsString::from).collect();
         Some(Flags::parse(&arguments))
     }
 
-    fn list<T: Serialize + DeserializeOwned>(
+    fn fetch<T: Serialize + DeserializeOwned>(
         &self,
         path: &str,
         format: &Format<Reply<T>>,
@@ -206,7 +206,7 @@ impl<T> Reply<T> {
 pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Api> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
     for listener in listeners {
-        match ask(listener) {
+        match query_status(listener) {
             Ok(api) => return Ok(api),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
             // This listener is not the API, but another port of Alertmanager or another program.
@@ -216,7 +216,7 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
     Err(failure)
 }
 
-fn ask(listener: SocketAddr) -> io::Result<Api> {
+fn query_status(listener: SocketAddr) -> io::Result<Api> {
     let address = listeners::local(listener);
     let get = |path: &str| get(address, path, &STATUS, STATUS_TIMEOUT);
     let (prefix, status) = match get(STATUS_PATH)?.content {
@@ -283,7 +283,7 @@ mod tests {
                 let _ = client.read(&mut [0; 1000]);
                 client.write_all(reply.as_bytes()).unwrap();
             });
-            assert_eq!(ask(address).err().unwrap().to_string(), expected);
+            assert_eq!(query_status(address).err().unwrap().to_string(), expected);
             answer.join().unwrap();
         }
     }

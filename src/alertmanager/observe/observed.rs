@@ -68,7 +68,7 @@ impl Observed {
         let api_port = flags.as_ref().and_then(Flags::api_port).unwrap_or(DEFAULT_API_PORT);
 
         let may_be_api = |listener: &&Listener| {
-            let is_its = match process {
+            let belongs_to_member = match process {
                 Some(_) => listener.process == process,
                 // Without a known process, try the expected API port, but check its owner. While
                 // the member is stopped, another team's container may have that port, or publish
@@ -80,7 +80,7 @@ impl Observed {
                             .is_none_or(|owner| owner.may_gossip() && !owner.may_be_neighbour())
                 }
             };
-            listener.is_tcp && is_its && Some(listener.address) != gossip
+            listener.is_tcp && belongs_to_member && Some(listener.address) != gossip
         };
 
         let api = api::find(listeners.iter().filter(may_be_api).map(|listener| listener.address));
