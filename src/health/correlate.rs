@@ -91,7 +91,7 @@ pub(crate) fn diagnoses(cluster: &ClusterState) -> Vec<Diagnosis> {
 
     for one in 0..machines.len() {
         for other in one + 1..machines.len() {
-            let identified = identify(cluster, one, other);
+            let identified = identify_cause(cluster, one, other);
             if let Some(diagnosis) = identified.or_else(|| locate_silence(cluster, one, other)) {
                 merge(&mut all, diagnosis);
             }
@@ -140,7 +140,7 @@ pub(crate) fn witness<'a>(
 
 /// Returns the cause of the highest rank that either end of a tunnel has observed, other than
 /// silence.
-fn identify(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
+fn identify_cause(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
     let both = [observed(cluster, other, one), observed(cluster, one, other)];
     if let Some(highest) = both.into_iter().flatten().max_by_key(|found| found.kind.rank()) {
         return Some(highest);

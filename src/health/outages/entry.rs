@@ -21,7 +21,7 @@ pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;
 const MAX_NAME_LEN: usize = 100;
 /// The number of bytes kept free in a line, which grows when its last outage ends or gets another
 /// reason.
-const RESERVE: usize = 40;
+const RESERVED_LEN: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
@@ -65,7 +65,7 @@ impl Entry {
 
     /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no
     /// exact times.
-    pub(super) fn with(&self, outage: &Outage) -> Option<Self> {
+    pub(super) fn with_outage(&self, outage: &Outage) -> Option<Self> {
         let mut outages = self.outages();
         let is_exact_and_earlier =
             |stored: &Outage| stored.times == 1 && stored.to.is_some_and(|to| to <= outage.from);
@@ -75,7 +75,7 @@ impl Entry {
 
         outages.push(outage.clone());
         let entry = Self::pack(self.number, &outages)?;
-        (entry.text().len() + RESERVE <= MAX_TEXT_LEN).then_some(entry)
+        (entry.text().len() + RESERVED_LEN <= MAX_TEXT_LEN).then_some(entry)
     }
 
     /// Returns the individual outages, or the summary if their times are unknown.
@@ -167,7 +167,7 @@ mod tests {
         for details in ["", " 0+5", " 0+5 x+5", " 0+ 0+5", " 0+5 18446744073709551615+5"] {
             let entry = Entry::parse(&format!("7 100 700 2 silent - -{details}")).unwrap();
             assert_eq!(entry.outages(), [Outage { times: 2, ..outage(100, Some(700), "silent") }]);
-            assert_eq!(entry.with(&outage(800, None, "silent")), None);
+            assert_eq!(entry.with_outage(&outage(800, None, "silent")), None);
         }
     }
 }

@@ -219,10 +219,12 @@ impl Entries {
 
         match self.previous.take() {
             None => self.end_all(0),
-            Some(previous) if previous.at > now => self.step_back(now, previous.at - start),
+            Some(previous) if previous.at > now => {
+                self.correct_clock_step(now, previous.at - start)
+            }
             Some(previous) => self.record_gap(previous, start),
         }
-        self.beat(now);
+        self.update_heartbeat(now);
     }
 
     /// Records downtime from the previous worker's last sign of life to `start`, unless the gap is
@@ -253,7 +255,7 @@ impl Entries {
             }
             self.resume(now, uptime);
         }
-        self.follow_clock(now, uptime);
+        self.handle_clock_jump(now, uptime);
 
         let has_recovered = |peer: &PublicKey| faults.iter().all(|fault| fault.peer != *peer);
         let recovered: Vec<_> = self.ongoing.keys().copied().filter(has_recovered).collect();
@@ -267,19 +269,19 @@ impl Entries {
         }
 
         if now.abs_diff(self.heartbeat) >= HEARTBEAT_INTERVAL {
-            self.beat(now);
+            self.update_heartbeat(now);
         }
     }
 
     /// Records a pause of the machine since the last sample, or corrects the log after the clock
     /// was set back.
-    fn follow_clock(&mut self, now: u64, uptime: u64) {
+    fn handle_clock_jump(&mut self, now: u64, uptime: u64) {
         let last = std::mem::replace(&mut self.last_sample, SampleTime { now, uptime });
         if now > last.now + PAUSE_THRESHOLD {
             self.add_downtime(last.now, now, PAUSED);
             self.steady_since = now;
         } else if now + 1 < last.now {
-            self.step_back(now, last.now - now + uptime.saturating_sub(last.uptime));
+            self.correct_clock_step(now, last.now - now + uptime.saturating_sub(last.uptime));
         }
     }
 
@@ -337,7 +339,7 @@ impl Entries {
     }
 
     /// Corrects the times that were recorded by a clock that was `step` ahead.
-    fn step_back(&mut self, now: u64, step: u64) {
+    fn correct_clock_step(&mut self, now: u64, step: u64) {
         let wrong_from = self.steady_since.min(now + 1);
         let correct = |time: u64| if time >= wrong_from { time.saturating_sub(step) } else { time };
 
@@ -357,7 +359,8 @@ impl Entries {
 
     /// Adds an outage, and returns the number of its entry.
     fn add(&mut self, outage: Outage) -> u64 {
-        if let Some(entry) = self.flapping_entry(&outage).and_then(|last| last.with(&outage)) {
+        if let Some(entry) = self.flapping_entry(&outage).and_then(|last| last.with_outage(&outage))
+        {
             let number = entry.number;
             self.replace(entry);
             return number;
@@ -369,8 +372,10 @@ impl Entries {
 
     /// Returns the last entry of the peer of a new outage, if that peer is flapping.
     fn flapping_entry(&self, outage: &Outage) -> Option<&Entry> {
-        let of_peer = self.entries.iter().rev().filter(|entry| entry.summary.peer == outage.peer);
-        let mut recent = of_peer.take_while(|entry| outage.from < entry.summary.from + FLAP_WINDOW);
+        let peer_entries =
+            self.entries.iter().rev().filter(|entry| entry.summary.peer == outage.peer);
+        let mut recent =
+            peer_entries.take_while(|entry| outage.from < entry.summary.from + FLAP_WINDOW);
         let is_flapping = recent.clone().take(FLAP_THRESHOLD).count() == FLAP_THRESHOLD;
         if is_flapping { recent.next() } else { None }
     }
@@ -379,8 +384,8 @@ impl Entries {
     fn make_room(&mut self) {
         for _ in 0..MAX_ENTRIES {
             let next = self.next_number();
-            let is_due = |oldest: &&Entry| oldest.number + MAX_ENTRIES as u64 <= next;
-            let Some(oldest) = self.entries.front().filter(is_due).cloned() else { return };
+            let must_evict = |oldest: &&Entry| oldest.number + MAX_ENTRIES as u64 <= next;
+            let Some(oldest) = self.entries.front().filter(must_evict).cloned() else { return };
             self.entries.pop_front();
 
             match (oldest.summary.to, oldest.summary.peer) {
@@ -454,7 +459,7 @@ impl Entries {
         self.entries.binary_search_by_key(&number, |entry| entry.number).ok()
     }
 
-    fn beat(&mut self, now: u64) {
+    fn update_heartbeat(&mut self, now: u64) {
         self.heartbeat = now;
         self.dirty.extend(self.failed.drain(..).chain([HEARTBEAT_SLOT]));
     }

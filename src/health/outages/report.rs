@@ -208,7 +208,7 @@ impl Claim {
 }
 
 /// What a peer has recorded about a machine during a gap in that machine's own log.
-struct Testimony {
+struct PeerEvidence {
     /// The last moment within the gap at which the peer was still receiving from the machine.
     last_heard: Option<u64>,
     /// The starts of the peer's outages with the machine.
@@ -249,35 +249,35 @@ impl Logs<'_> {
     fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
         let name = label(log);
         let peers = self.logs.iter().filter(|peer| peer.public_key != log.public_key);
-        let testimonies: Vec<_> = peers
+        let evidence: Vec<_> = peers
             .filter_map(exact_record)
-            .map(|record| self.testimony(record, &name, &gap.span))
+            .map(|record| self.peer_evidence(record, &name, &gap.span))
             .collect();
 
-        if let Some(last_heard) = testimonies.iter().filter_map(|peer| peer.last_heard).max() {
+        if let Some(last_heard) = evidence.iter().filter_map(|peer| peer.last_heard).max() {
             gap.span.start = last_heard;
         }
 
-        let mut losses = testimonies.iter().flat_map(|peer| &peer.lost_at);
-        let is_witnessed = losses.any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
-        gap.may_start_later = gap.cause == Some(Cause::Killed) && !is_witnessed;
+        let mut losses = evidence.iter().flat_map(|peer| &peer.lost_at);
+        let is_confirmed = losses.any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
+        gap.may_start_later = gap.cause == Some(Cause::Killed) && !is_confirmed;
 
         (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched.end).then_some(gap)
     }
 
     /// Returns what the record of a peer says about a machine that has a gap in its log.
-    fn testimony(&self, record: &Record, machine: &str, gap: &Range<u64>) -> Testimony {
+    fn peer_evidence(&self, record: &Record, machine: &str, gap: &Range<u64>) -> PeerEvidence {
         let mut lost_at = Vec::new();
-        let mut unheard = Vec::new();
+        let mut silences = Vec::new();
         for outage in &record.outages {
             let rank = Observation::from_label(&outage.reason).map(|seen| seen.cause.rank());
             let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
             match outage.peer {
                 // The peer's own hushwire was not running, so it received nothing.
-                None => unheard.push(span(outage)),
+                None => silences.push(span(outage)),
                 Some(key) if !is_tunnel_up && self.name(&key) == machine => {
                     lost_at.push(outage.from);
-                    unheard.push(span(outage));
+                    silences.push(span(outage));
                 }
                 Some(_) => {}
             }
@@ -287,10 +287,10 @@ impl Logs<'_> {
         let watched = start..gap.end.min(self.fetched.end);
         // A short span between two outages does not prove that the peer received anything, because
         // outages shorter than `MIN_OUTAGE` are not logged.
-        let is_proof = |heard: &Range<u64>| heard.start == gap.start || length(heard) > MIN_OUTAGE;
-        let heard = subtract(watched, &unheard).into_iter().filter(is_proof);
+        let is_proof = |span: &Range<u64>| span.start == gap.start || length(span) > MIN_OUTAGE;
+        let receiving = subtract(watched, &silences).into_iter().filter(is_proof);
 
-        Testimony { last_heard: heard.map(|heard| heard.end).max(), lost_at }
+        PeerEvidence { last_heard: receiving.map(|span| span.end).max(), lost_at }
     }
 
     /// Returns the outages of each tunnel that no outage of a whole machine explains.
