@@ -68,20 +68,20 @@ pub(crate) fn apply(
     if mode.is_some() && !service.obeys_record() {
         // Install the launch script although we fail. Our advice is to call it from the wrapper,
         // and the service may restart before the next `attach`.
-        record::install_launch_script().map_err(|error| cannot_write(name, mode, &error))?;
+        record::install_launch_script().map_err(|error| write_error(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
 
     let was_applied = is_applied(service, mode);
     let before = record::read(name);
     let running = record_of_running_flags(service, mode)?;
-    service.set_mode(mode).map_err(|error| cannot_write(name, mode, &error))?;
+    service.set_mode(mode).map_err(|error| write_error(name, mode, &error))?;
 
-    let unchanged = |error| match restore(service, before.as_deref()) {
+    let restore_after = |error| match restore(service, before.as_deref()) {
         Ok(()) => io::Error::other(format!("{error}\nNothing was changed.")),
-        Err(second) => rollback_failure(&error, &second),
+        Err(rollback_error) => rollback_failure(&error, &rollback_error),
     };
-    let wrapped = load_record(service, mode).map_err(unchanged)?;
+    let wrapped = load_record(service, mode).map_err(restore_after)?;
     if was_applied {
         return Ok(Applied::Unchanged);
     }
@@ -90,7 +90,7 @@ pub(crate) fn apply(
     }
     if let Some(error) = wrapped.restart_error(matches!(mode, Some(Mode::Overlay { .. }))) {
         let error = io::Error::other(format!("{name} runs, but would not start again: {error}"));
-        return Err(unchanged(error));
+        return Err(restore_after(error));
     }
 
     let applied = restart_and_verify(service, mode, restart);
@@ -128,7 +128,7 @@ pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
             process.flags().listen_address().filter(|address| !address.ip().is_unspecified());
         process.launch_mode() == expected
             && (expected != Some(LaunchMode::Overlay)
-                || listen.is_some_and(|address| !is_outdated(address, mode)))
+                || listen.is_some_and(|address| !differs_from_published(address, mode)))
     };
 
     service.record_for(mode).is_ok_and(|text| text == record::read(service.name()))
@@ -153,32 +153,32 @@ fn record_of_running_flags(
     service: &Service,
     wanted: Option<Mode<'_>>,
 ) -> io::Result<Option<String>> {
-    let present = record::read(service.name());
+    let current = record::read(service.name());
     let recorded = record::launch_mode(service.name());
-    let Some(process) = service.alertmanager() else { return Ok(present) };
+    let Some(process) = service.alertmanager() else { return Ok(current) };
     let running = process.launch_mode();
     let is_automatic = debian::is_automatic(service);
     if running.is_some() && running == recorded {
-        return Ok(present);
+        return Ok(current);
     }
 
     let migration = match running {
         // Debian's drop-in has already moved this Alertmanager to the overlay.
-        None if is_automatic && process.flags().value(LISTEN).is_some() => return Ok(present),
+        None if is_automatic && process.flags().value(LISTEN).is_some() => return Ok(current),
         None | Some(LaunchMode::Unchanged)
-            if recorded.is_some() || is_automatic && present.is_none() =>
+            if recorded.is_some() || is_automatic && current.is_none() =>
         {
             return service.record_for(own_flags_mode(service));
         }
         Some(LaunchMode::Overlay) => None,
         Some(LaunchMode::Migrating(step)) => Some(step),
-        _ => return Ok(present),
+        _ => return Ok(current),
     };
     match wanted {
         Some(Mode::Overlay { config, adds_timers, published, .. }) if recorded.is_some() => {
             service.record_for(Some(Mode::Overlay { config, migration, adds_timers, published }))
         }
-        _ => Ok(present),
+        _ => Ok(current),
     }
 }
 
@@ -186,8 +186,8 @@ fn record_of_running_flags(
 /// rollback.
 fn roll_back(service: &Service, record: Option<&str>, error: &io::Error) -> io::Error {
     let name = service.name();
-    if let Err(second) = restore(service, record) {
-        return rollback_failure(error, &second);
+    if let Err(rollback_error) = restore(service, record) {
+        return rollback_failure(error, &rollback_error);
     }
 
     // Ignore a failed restart: the message below points to the journal, which has the reason.
@@ -200,13 +200,13 @@ fn restore(service: &Service, record: Option<&str>) -> io::Result<()> {
     systemctl(&["daemon-reload"]).map(drop)
 }
 
-fn rollback_failure(error: &io::Error, second: &io::Error) -> io::Error {
-    io::Error::other(format!("{error}\nThe rollback failed too: {second}"))
+fn rollback_failure(error: &io::Error, rollback_error: &io::Error) -> io::Error {
+    io::Error::other(format!("{error}\nThe rollback failed too: {rollback_error}"))
 }
 
 /// Returns the error for a record or script that cannot be written. For `attach`, it also explains
 /// how to add the launcher to the unit by hand.
-fn cannot_write(name: &str, mode: Option<Mode<'_>>, error: &io::Error) -> io::Error {
+fn write_error(name: &str, mode: Option<Mode<'_>>, error: &io::Error) -> io::Error {
     let mut message = format!("{error}\nNothing was changed.");
     if let Some(Mode::Overlay { config, migration, adds_timers, .. }) = mode {
         let binary = std::env::current_exe().unwrap_or_else(|_| "hushwire".into());
@@ -234,7 +234,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     systemctl(&["daemon-reload"])?;
     let wrapped = Service::load(name)?;
     if mode.is_some() && service.is_direct() && !wrapped.is_generated() {
-        return Err(io::Error::other(cannot_wrap(name)));
+        return Err(io::Error::other(cannot_wrap_message(name)));
     }
 
     // Compare the commands without the program's directory. systemd expands a bare name to a path
@@ -255,12 +255,12 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
 }
 
 /// Returns true if hushwire has published another address for the member.
-fn is_outdated(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
+fn differs_from_published(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
     let Some(Mode::Overlay { published, .. }) = mode else { return false };
     published.is_some_and(|own| own != listen)
 }
 
-fn cannot_wrap(name: &str) -> String {
+fn cannot_wrap_message(name: &str) -> String {
     format!(
         "the generator cannot wrap {name}: it needs one ExecStart with a known prefix, no root directory, and \
          /usr/bin in ExecPaths= if it has NoExecPaths="
@@ -300,7 +300,7 @@ fn restart_and_verify(
         }
         (Some(Mode::Alone), Some(address)) => failure(&format!("still gossips on {address}")),
         (Some(Mode::Overlay { migration: None, .. }), Some(address)) => {
-            if is_wildcard || is_outdated(address, mode) {
+            if is_wildcard || differs_from_published(address, mode) {
                 return failure(&format!("gossips on {address}, not on its overlay address"));
             }
             if needs_overlay && started.is_unreachable() {
@@ -465,7 +465,7 @@ fn explain_service(service: &Service) -> String {
     let name = service.name();
     if record::is_attached(name) {
         return if service.is_direct() && !service.is_generated() {
-            cannot_wrap(name)
+            cannot_wrap_message(name)
         } else if service.obeys_record() {
             format!("{name} is attached: run `systemctl restart {name}`, and read its log")
         } else {
