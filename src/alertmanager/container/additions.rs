@@ -13,7 +13,7 @@ use crate::text::{shell, wrap};
 /// The name by which a Compose file refers to a volume that was anonymous.
 const VOLUME_KEY: &str = "alertmanager-storage";
 /// The comment beside that name. The old file would give the container a new, empty volume.
-const KEEP: &str = "  # keep this in a rollback";
+const KEEP_COMMENT: &str = "  # keep this in a rollback";
 
 /// The lines to add to a container's definition.
 pub(crate) struct Additions<'a> {
@@ -120,12 +120,12 @@ impl<'a> Additions<'a> {
             text += "    volumes:\n";
         }
         for volume in &volumes {
-            let comment = if volume.starts_with(VOLUME_KEY) { KEEP } else { "" };
+            let comment = if volume.starts_with(VOLUME_KEY) { KEEP_COMMENT } else { "" };
             text += &format!("      - {}{comment}\n", yaml(volume));
         }
         if let Some(Mount { name, .. }) = self.volume {
             text += &format!(
-                "volumes:\n  {VOLUME_KEY}:{KEEP}\n    external: true\n    name: \"{name}\"\n"
+                "volumes:\n  {VOLUME_KEY}:{KEEP_COMMENT}\n    external: true\n    name: \"{name}\"\n"
             );
         }
         text
