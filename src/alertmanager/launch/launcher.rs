@@ -140,12 +140,12 @@ impl Launcher {
     ) -> io::Result<()> {
         // If the overlay is not up yet, stay as the parent and retry the step once it is up. The
         // other members will go on to the next step, and this member must not be left behind.
-        let stays = !had_overlay && self.can_restart();
-        let mut command = self.command(stays, signals);
+        let stays_as_parent = !had_overlay && self.can_restart();
+        let mut command = self.command(stays_as_parent, signals);
         command.args(self.unchanged_arguments()).env(MODE_VARIABLE, LaunchMode::Unchanged.name());
-        self.report(&mut command, Some(refusal));
+        self.report_refusal(&mut command, Some(refusal));
 
-        if !stays {
+        if !stays_as_parent {
             return Err(command.exec());
         }
         supervisor::run(&mut command, None, signals, || self.has_overlay())
@@ -160,11 +160,11 @@ impl Launcher {
     ) -> io::Result<()> {
         let membership = checked.as_ref().ok();
         let is_live = membership.is_some_and(Membership::is_assigned);
-        let stays = !is_live && self.can_restart();
+        let stays_as_parent = !is_live && self.can_restart();
         let step = refusal.and_then(|refusal| refusal.instead).or(self.migration);
 
-        let mut command = self.command(stays, signals);
-        self.report(&mut command, refusal);
+        let mut command = self.command(stays_as_parent, signals);
+        self.report_refusal(&mut command, refusal);
         self.prepare(&mut command, checked, step);
 
         let _no_leave = membership.and_then(|membership| self.turn_leave_off(membership));
@@ -179,7 +179,7 @@ impl Launcher {
             JoinSignal::Starting.send(membership.own);
         }
 
-        if !stays {
+        if !stays_as_parent {
             return Err(command.exec());
         }
         supervisor::run(&mut command, membership, signals, || self.is_live())
@@ -203,7 +203,7 @@ impl Launcher {
     /// Returns why the flags or the configuration rule out the requested migration step. The check
     /// is skipped if a wrapper prevents adding flags, because that case has its own warning.
     fn refusal(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
-        if self.objection().is_some() {
+        if self.why_not_add_flags().is_some() {
             return None;
         }
         migration_guard::check_settings(self.migration?, &self.invocation, membership)
@@ -212,7 +212,7 @@ impl Launcher {
     /// Returns why the gossip port, or the other members, are not ready for the step. A running
     /// Alertmanager would falsify these checks.
     fn refusal_at_start(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
-        let step = self.migration.filter(|_| self.objection().is_none())?;
+        let step = self.migration.filter(|_| self.why_not_add_flags().is_none())?;
         let membership = membership.as_ref().ok()?;
         migration_guard::check_port(membership.own.port()).or_else(|| match step {
             Migration::Listen => None,
@@ -223,7 +223,7 @@ impl Launcher {
     }
 
     /// Writes a refusal to the log, and to Alertmanager's environment for `doctor`.
-    fn report(&self, command: &mut Command, refusal: Option<&Refusal>) {
+    fn report_refusal(&self, command: &mut Command, refusal: Option<&Refusal>) {
         let (Some(step), Some(Refusal { cause, fix, instead })) = (self.migration, refusal) else {
             command.env_remove(REFUSAL_VARIABLE);
             return;
@@ -245,12 +245,13 @@ impl Launcher {
     /// Returns true if the launcher can stay as the parent, and could change the flags in a
     /// restart.
     fn can_restart(&self) -> bool {
-        self.objection().is_none() && (!self.is_socket_activated || Path::new(SHELL).is_file())
+        self.why_not_add_flags().is_none()
+            && (!self.is_socket_activated || Path::new(SHELL).is_file())
     }
 
     /// Returns why no flag may be added to the wrapper's command, if there is such a reason.
-    fn objection(&self) -> Option<String> {
-        self.invocation.wrapper.as_ref()?.objection()
+    fn why_not_add_flags(&self) -> Option<String> {
+        self.invocation.wrapper.as_ref()?.why_not_add_flags()
     }
 
     /// Returns true if Alertmanager is known to retry a failed join before it sends notifications.
@@ -284,7 +285,7 @@ impl Launcher {
         step: Option<Migration>,
     ) -> Vec<String> {
         let Invocation { flags, wrapper, .. } = &self.invocation;
-        if self.objection().is_some() {
+        if self.why_not_add_flags().is_some() {
             return flags.addresses();
         }
         let Some(membership) = membership else { return flags::alone() };
@@ -349,19 +350,19 @@ impl Launcher {
         checked: &Result<Membership, String>,
         step: Option<Migration>,
     ) {
-        let (mode, news) = match (checked, step) {
-            _ if self.objection().is_some() => (LaunchMode::Unchanged, String::new()),
+        let (mode, summary) = match (checked, step) {
+            _ if self.why_not_add_flags().is_some() => (LaunchMode::Unchanged, String::new()),
             (Ok(_), None) => (LaunchMode::Overlay, "Alertmanager joins the overlay".to_owned()),
             (Ok(_), Some(step)) => (LaunchMode::Migrating(step), step.describe().to_owned()),
             (Err(reason), _) => {
                 if self.invocation.wrapper.is_some() {
                     log(&format!("waiting for the overlay, to restart Alertmanager ({reason})"));
                 }
-                let news =
+                let summary =
                     "Alertmanager runs alone, with its gossip port closed, until the overlay is up";
                 // A NUL in a variable would fail the start.
                 command.env(REASON_VARIABLE, reason.replace(char::is_control, " "));
-                (LaunchMode::Alone, format!("{news} ({reason})"))
+                (LaunchMode::Alone, format!("{summary} ({reason})"))
             }
         };
 
@@ -369,11 +370,11 @@ impl Launcher {
         command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode.name());
 
         let set = self.cluster_flags(membership, step);
-        let mut line = format!("{news}: set {}", shell_line(&set));
+        let mut line = format!("{summary}: set {}", shell_line(&set));
         if let Some(wrapper) = &self.invocation.wrapper {
             let advice = Advice::FixWrapper.or(&self.deployment, wrapper.advice(&self.own_line));
-            let outcome = match wrapper.objection() {
-                Some(objection) => format!("{objection}, so no flag was added"),
+            let outcome = match wrapper.why_not_add_flags() {
+                Some(reason) => format!("{reason}, so no flag was added"),
                 None => format!("it may not pass on {}", shell_line(&set)),
             };
             line = format!(

@@ -101,7 +101,7 @@ pub(super) fn check_port(port: u16) -> Option<Refusal> {
 /// Checks that step 1 is done everywhere: each running member also answers on the overlay. Call
 /// this before the local Alertmanager starts, or it would be counted too.
 pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refusal> {
-    let mut on_overlay = running(&membership.peers, flags);
+    let mut on_overlay = find_running(&membership.peers, flags);
     if on_overlay.len() == membership.peers.len() {
         return None;
     }
@@ -109,7 +109,7 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
     let running_count = count_running(flags, &on_overlay);
     if running_count > on_overlay.len() {
         // When all members start together, one may have opened its port since the first request.
-        on_overlay.extend(running(&silent_peers(membership, &on_overlay), flags));
+        on_overlay.extend(find_running(&silent_peers(membership, &on_overlay), flags));
     }
     let silent = silent_peers(membership, &on_overlay);
     if running_count <= on_overlay.len() || silent.is_empty() {
@@ -130,7 +130,7 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
 
 /// Returns the number of other members that answer at any address.
 fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
-    let at_old_address = running(&resolve(&flags.peers()), flags);
+    let at_old_address = find_running(&resolve(&flags.peers()), flags);
 
     // Prefer the member lists to the flags. The flags may name a member twice or omit it, whereas a
     // member list has each member once.
@@ -142,7 +142,7 @@ fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
         return at_old_address.len();
     }
     let addresses: Vec<_> = listed.into_iter().collect();
-    running(&addresses, flags).len()
+    find_running(&addresses, flags).len()
 }
 
 fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> Vec<SocketAddr> {
@@ -153,7 +153,7 @@ fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> 
 
 /// Returns the addresses at which a member answers, each with that member's list of live members.
 /// The list is empty if it cannot be read, as with TLS.
-fn running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
+fn find_running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
     let members: Vec<_> = addresses.iter().copied().map(Member::at).collect();
     let responses = memberlist::fetch_members(&members, &flags.label(), QUERY_TIMEOUT);
 

@@ -57,7 +57,7 @@ pub(crate) struct Wrapper {
     refuses_flags: bool,
     /// The error if the launcher cannot read a script. The script may still run, such as under
     /// `sudo`.
-    unreadable: Option<String>,
+    read_error: Option<String>,
     lines: Vec<Line>,
 }
 
@@ -134,7 +134,7 @@ impl Wrapper {
                 }
                 Err(error) if word.may_run_as_script(&words[..index]) => {
                     wrapper.may_set_flags = true;
-                    wrapper.unreadable =
+                    wrapper.read_error =
                         Some(format!("{} cannot be read ({error})", word.path.display()));
                 }
                 // The unreadable file is data, or a compiled program with execute permission only.
@@ -154,11 +154,11 @@ impl Wrapper {
     }
 
     /// Returns why adding a flag to the wrapper's command could keep Alertmanager from starting.
-    pub(crate) fn objection(&self) -> Option<String> {
+    pub(crate) fn why_not_add_flags(&self) -> Option<String> {
         match self.place_of(LISTEN) {
             Some(place) => Some(format!("{place} names a listen address")),
             None if self.refuses_flags => Some("it takes no further flags".to_owned()),
-            None => self.unreadable.clone(),
+            None => self.read_error.clone(),
         }
     }
 
