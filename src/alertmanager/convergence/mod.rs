@@ -284,7 +284,8 @@ impl Convergence {
         let machines: Vec<_> = cluster.machines.iter().filter(is_member).collect();
         let mut pairs = connectivity::pairs(&machines);
         for machine in machines {
-            let is_awaited = self.reporters.awaits(&machine.public_key, machine.report.is_some());
+            let is_awaited =
+                self.reporters.should_wait_for(&machine.public_key, machine.report.is_some());
             if is_awaited && !pairs.unknown.is_empty() {
                 pairs.broken.push(not_reported(machine.label()));
             }

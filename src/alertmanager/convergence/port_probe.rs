@@ -135,7 +135,7 @@ impl UdpPing {
 
 /// Opens a TCP connection, and closes it at once.
 fn connect(own: IpAddr, to: SocketAddr, is_linux: bool) -> io::Result<Response> {
-    let socket = TcpStream::from(bound(own, SocketType::STREAM, None)?);
+    let socket = TcpStream::from(bound_socket(own, SocketType::STREAM, None)?);
     sockopt::set_socket_timeout(&socket, Timeout::Send, Some(TIMEOUT))?;
     if own.is_ipv4() {
         sockopt::set_ip_tos(&socket, SYN_TOS)?;
@@ -158,7 +158,7 @@ fn connect(own: IpAddr, to: SocketAddr, is_linux: bool) -> io::Result<Response> 
     })
 }
 
-fn bound(own: IpAddr, kind: SocketType, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
+fn bound_socket(own: IpAddr, kind: SocketType, protocol: Option<Protocol>) -> io::Result<OwnedFd> {
     let family = if own.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?;
     net::bind(&socket, &SocketAddr::new(own, 0))?;
@@ -183,7 +183,7 @@ struct Capture {
 impl Capture {
     fn start(own: IpAddr, peer: IpAddr) -> io::Result<Self> {
         // The methods of `UdpSocket` work for any datagram socket with IP addresses.
-        let socket = UdpSocket::from(bound(own, SocketType::RAW, Some(ipproto::TCP))?);
+        let socket = UdpSocket::from(bound_socket(own, SocketType::RAW, Some(ipproto::TCP))?);
         socket.connect((peer, 0))?;
         socket.set_nonblocking(true)?;
         Ok(Self { socket, is_ipv4: own.is_ipv4() })

@@ -131,14 +131,14 @@ impl Baseline {
         horizon: i64,
         pass: &mut impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
-        let is_due = |newest: &&Newest| i64::from(newest.expires) > horizon;
+        let is_unexpired = |newest: &&Newest| i64::from(newest.expires) > horizon;
         let mut all = Counts::new();
-        for newest in self.entries.values().filter(is_due) {
+        for newest in self.entries.values().filter(is_unexpired) {
             *all.entry((newest.kind, newest.holder)).or_default() += 1;
         }
 
         let lacking = fold(pass, vec![all; members.len()], |lacking, member, entry| {
-            if let Some(newest) = self.entries.get(&entry.key).filter(is_due)
+            if let Some(newest) = self.entries.get(&entry.key).filter(is_unexpired)
                 && entry.updated >= newest.updated
                 && let Some(count) = lacking[member].get_mut(&(newest.kind, newest.holder))
             {

@@ -99,7 +99,7 @@ impl TunnelCheck {
         }
 
         if progress.missing.is_empty() {
-            progress.missing = self.watch(&own, status, &targets, now);
+            progress.missing = self.await_daemon_probes(&own, status, &targets, now);
         } else {
             self.watched_since = None;
         }
@@ -139,7 +139,7 @@ impl TunnelCheck {
     }
 
     /// Returns what the running hushwires have yet to confirm.
-    fn watch(
+    fn await_daemon_probes(
         &mut self,
         own: &Member,
         status: &DaemonState,
@@ -148,14 +148,14 @@ impl TunnelCheck {
     ) -> Vec<String> {
         let mut missing = Vec::new();
         for Target { machine, .. } in targets {
-            if self.reporters.awaits(&machine.public_key, machine.report.is_some()) {
+            if self.reporters.should_wait_for(&machine.public_key, machine.report.is_some()) {
                 missing.push(not_reported(machine.label()));
             }
         }
 
         let Member { name, address } = own;
         match status.interface.gossip_port {
-            GossipPort::Dropped => missing.push(firewall(Cause::IngressFirewall, name)),
+            GossipPort::Dropped => missing.push(firewall_message(Cause::IngressFirewall, name)),
             GossipPort::Unknown => missing.push(format!("the probe of {address} has no result")),
             GossipPort::Closed if port_probe::is_listening(*address) => missing.push(format!(
                 "TCP from the tunnel to {address} is rejected: allow {} in this machine's firewall",
@@ -221,7 +221,7 @@ fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -
                 Some(Trouble::FirewallOut) => Cause::EgressFirewall,
                 _ => continue,
             };
-            firewalls.insert(firewall(cause, machine.label()));
+            firewalls.insert(firewall_message(cause, machine.label()));
         }
     }
     match firewalls.is_empty() {
@@ -230,7 +230,7 @@ fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -
     }
 }
 
-fn firewall(cause: Cause, machine: &str) -> String {
+fn firewall_message(cause: Cause, machine: &str) -> String {
     let message = cause.message(Context { machine, ..Context::default() });
     format!("{message}: `hushwire doctor` on {machine} prints the rule to add")
 }

@@ -147,8 +147,8 @@ impl Warmup {
         }
 
         let left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
-        let may_settle = api.map_or(age.is_known, |api| api != Api::Ready);
-        if left > 0.0 && may_settle {
+        let may_be_settling = api.map_or(age.is_known, |api| api != Api::Ready);
+        if left > 0.0 && may_be_settling {
             let state = format!("may be settling for another {} s", left.ceil());
             return Some(Pending::new(member, &state, left));
         }

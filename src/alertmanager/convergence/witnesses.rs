@@ -26,7 +26,7 @@ pub(super) struct Reporters {
 impl Reporters {
     /// Records the outcome of a request. Returns true if the report is missing, and a later request
     /// may get it.
-    pub(super) fn awaits(&mut self, key: &str, has_reported: bool) -> bool {
+    pub(super) fn should_wait_for(&mut self, key: &str, has_reported: bool) -> bool {
         if has_reported {
             self.known.insert(key.to_owned());
             return false;
@@ -46,7 +46,10 @@ pub(super) fn not_reported(machine: &str) -> String {
 ///
 /// `view` is the state of the witness's tunnel to that machine. `is_listed` is true if the
 /// witness's Alertmanager lists that machine's member as alive.
-pub(super) fn sign_of_life(view: Option<&PeerReport>, is_listed: bool) -> Option<&'static str> {
+pub(super) fn liveness_evidence(
+    view: Option<&PeerReport>,
+    is_listed: bool,
+) -> Option<&'static str> {
     match view {
         Some(view) if view.down_for.is_none() => Some("reaches it"),
         Some(view) if is_connecting(view.down_for, view.trouble) => Some("is connecting to it"),
@@ -63,15 +66,18 @@ mod tests {
     #[test]
     fn only_a_machine_that_has_never_reported_is_given_up() {
         let mut reporters = Reporters::default();
-        assert!(!reporters.awaits("lossy", true));
-        assert_eq!([(); 4].map(|()| reporters.awaits("lossy", false)), [true; 4]);
-        assert_eq!([(); 4].map(|()| reporters.awaits("mute", false)), [true, true, false, false]);
+        assert!(!reporters.should_wait_for("lossy", true));
+        assert_eq!([(); 4].map(|()| reporters.should_wait_for("lossy", false)), [true; 4]);
+        assert_eq!(
+            [(); 4].map(|()| reporters.should_wait_for("mute", false)),
+            [true, true, false, false]
+        );
     }
 
     #[test]
     fn member_list_decides_unless_the_tunnel_is_up_or_has_long_been_down() {
         let judge = |view: Option<PeerReport>| {
-            [false, true].map(|is_listed| sign_of_life(view.as_ref(), is_listed).is_some())
+            [false, true].map(|is_listed| liveness_evidence(view.as_ref(), is_listed).is_some())
         };
         let view =
             |down_for, trouble| Some(PeerReport { public_key: String::new(), down_for, trouble });

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 
 use super::Joined;
 use super::obstacle::Obstacle;
-use super::splits::{Responder, shared_turn, splits, unanswered};
-use crate::alertmanager::convergence::witnesses::{Reporters, not_reported, sign_of_life};
+use super::splits::{Responder, shared_position_problem, splits, unanswered};
+use crate::alertmanager::convergence::witnesses::{Reporters, liveness_evidence, not_reported};
 use crate::alertmanager::convergence::{connectivity, not_loaded};
 use crate::alertmanager::memberlist::{Alive, Member};
 use crate::config::model::Config;
@@ -45,12 +45,12 @@ pub(super) struct Machines {
     /// For each machine without a member, what was observed there.
     absent: Vec<String>,
     /// The absent machines whose tunnel is down, and which have sent no report.
-    unheard: Vec<Unheard>,
+    silent_peers: Vec<SilentPeer>,
     reports: Cluster,
 }
 
 /// A machine that is either off, or cut off from this one.
-struct Unheard {
+struct SilentPeer {
     member: Member,
     public_key: String,
     /// The state of its tunnel, in words.
@@ -81,7 +81,7 @@ pub(super) struct Judge {
     out_of_reach: Alive,
     /// The last poll's message about a running machine that this machine cannot reach. It fails the
     /// next poll too, because a live member can briefly be a suspect, and so appear to be gone.
-    last_cut: Option<String>,
+    last_cut_off_message: Option<String>,
 }
 
 impl Machines {
@@ -96,7 +96,7 @@ impl Judge {
             purpose,
             reporters: Reporters::default(),
             out_of_reach: Alive::new(),
-            last_cut: None,
+            last_cut_off_message: None,
         }
     }
 
@@ -115,7 +115,7 @@ impl Judge {
         }
 
         let reports = local.reports.map_err(Obstacle::NoReports)?;
-        sort_machines(local.member, config, status, reports, &mut self.reporters)
+        classify_machines(local.member, config, status, reports, &mut self.reporters)
     }
 
     /// Decides whether the members are one cluster, and all of it is on the overlay's machines.
@@ -153,17 +153,17 @@ impl Judge {
         }
 
         // A machine that looks off from here may only be cut off.
-        if let Some(cut) = self.find_cut(&machines, &responders, config, status) {
-            return Err(Obstacle::CutOff(cut));
+        if let Some(message) = self.cut_off_problem(&machines, &responders, config, status) {
+            return Err(Obstacle::CutOff(message));
         }
 
         // Wait for a member's previous instance to be dropped only if that member is on the
         // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
         let has_moved = |responder: &Responder| config.is_in_overlay(responder.advertised().ip());
         if self.purpose != Purpose::BeforeRollback
-            && let Some(cause) = shared_turn(&responders, has_moved)
+            && let Some(cause) = shared_position_problem(&responders, has_moved)
         {
-            return Err(Obstacle::SharedTurn(cause));
+            return Err(Obstacle::SharedPosition(cause));
         }
 
         // Our own connections to the local gossip port pass even if a host firewall drops the
@@ -190,7 +190,7 @@ impl Judge {
     }
 
     /// Describes an unreachable machine that has shown a sign of life in this poll or the last.
-    fn find_cut(
+    fn cut_off_problem(
         &mut self,
         machines: &Machines,
         responders: &[Responder],
@@ -200,19 +200,20 @@ impl Judge {
         let is_other = |machine: &&Machine| machine.public_key != status.interface.public_key;
         let witnesses: Vec<_> = machines.reports.machines.iter().filter(is_other).collect();
 
-        let earlier = self.last_cut.take().filter(|_| !machines.unheard.is_empty());
-        self.last_cut = machines
-            .unheard
+        let earlier =
+            self.last_cut_off_message.take().filter(|_| !machines.silent_peers.is_empty());
+        self.last_cut_off_message = machines
+            .silent_peers
             .iter()
-            .find_map(|peer| peer.describe_cut(&witnesses, responders, config));
-        self.last_cut.clone().or(earlier)
+            .find_map(|peer| peer.cut_off_message(&witnesses, responders, config));
+        self.last_cut_off_message.clone().or(earlier)
     }
 }
 
-impl Unheard {
+impl SilentPeer {
     /// Returns a failure message if another machine, or its member, has a sign of life from this
     /// unreachable machine.
-    fn describe_cut(
+    fn cut_off_message(
         &self,
         witnesses: &[&Machine],
         responders: &[Responder],
@@ -238,8 +239,8 @@ impl Unheard {
         let mut names =
             witnesses.iter().map(|witness| witness.label()).chain(listers.iter().copied());
         names.find_map(|name| {
-            let sign = sign_of_life(view_of(name), listers.contains(&name))?;
-            Some(format!("{}, but {name} {sign}", self.state))
+            let evidence = liveness_evidence(view_of(name), listers.contains(&name))?;
+            Some(format!("{}, but {name} {evidence}", self.state))
         })
     }
 }
@@ -248,7 +249,7 @@ impl Unheard {
 ///
 /// A machine from which nothing has arrived may be off, and counts as absent. Any other broken
 /// tunnel is a failure.
-fn sort_machines(
+fn classify_machines(
     own: Member,
     config: &Config,
     status: &DaemonState,
@@ -279,7 +280,7 @@ fn sort_machines(
             // stopped.
             machines.absent.push(format!("the overlay interface is not up on {name}"));
         } else if tunnel.up {
-            if reporters.awaits(&tunnel.public_key, report.is_some()) {
+            if reporters.should_wait_for(&tunnel.public_key, report.is_some()) {
                 awaited.push(not_reported(&name));
             }
             machines.reachable.push(Member { name, address });
@@ -290,15 +291,19 @@ fn sort_machines(
             let state = format!("the tunnel to {name} is {}", status.describe(tunnel));
             machines.absent.push(state.clone());
             let public_key = tunnel.public_key.clone();
-            machines.unheard.push(Unheard { member: Member { name, address }, public_key, state });
+            machines.silent_peers.push(SilentPeer {
+                member: Member { name, address },
+                public_key,
+                state,
+            });
         }
     }
 
     let pairs = connectivity::pairs(&running);
     missing.extend(pairs.broken);
-    let needs_reports = !pairs.unknown.is_empty() || !machines.unheard.is_empty();
+    let needs_reports = !pairs.unknown.is_empty() || !machines.silent_peers.is_empty();
     if needs_reports && !awaited.is_empty() {
-        missing.extend(machines.unheard.iter().map(|peer| peer.state.clone()).chain(awaited));
+        missing.extend(machines.silent_peers.iter().map(|peer| peer.state.clone()).chain(awaited));
     }
     match missing.is_empty() {
         true => Ok(Machines { reports, ..machines }),

@@ -41,7 +41,7 @@ pub(super) enum Obstacle {
     /// A machine runs, but this one cannot reach it.
     CutOff(String),
     /// Two members would both notify.
-    SharedTurn(String),
+    SharedPosition(String),
     /// The daemon has not yet ruled out a firewall in front of the local gossip port.
     PortNotProbed { interface: String },
 }
@@ -58,7 +58,7 @@ impl Obstacle {
                 let fix = Advice::RestoreLauncher.or(deployment, RESTORE_LAUNCHER);
                 vec![format!("{name}: {BLOCKED}. {fix}")]
             }
-            Self::NoReports(cause) | Self::SharedTurn(cause) => vec![cause],
+            Self::NoReports(cause) | Self::SharedPosition(cause) => vec![cause],
             Self::BrokenTunnels(causes) => [causes, vec![ASK_DOCTOR.to_owned()]].concat(),
             Self::NoAnswer { own_closed, unusable } => {
                 let own = own_closed.map(|Member { name, address }| {

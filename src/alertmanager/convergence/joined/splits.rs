@@ -42,7 +42,7 @@ impl Responder {
     }
     /// Returns the members that this member waits for before it notifies: those whose names sort
     /// before its own.
-    fn ahead(&self) -> impl Iterator<Item = &Identity> {
+    fn members_ahead(&self) -> impl Iterator<Item = &Identity> {
         let (_, own_name) = &self.identity;
         self.listed.union(&self.suspects).filter(move |(_, name)| name < own_name)
     }
@@ -58,7 +58,7 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let running = answers.iter().filter(|answer| !matches!(answer, Err(Error::Connect(_)))).count();
     let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
     let mut responders = Vec::new();
-    let mut found = Vec::new();
+    let mut causes = Vec::new();
     let mut own_problem = None;
 
     for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
@@ -71,7 +71,7 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
                     suspects,
                 });
             }
-            Ok(_) => found.push(describe_unacknowledged(member)),
+            Ok(_) => causes.push(describe_unacknowledged(member)),
             Err(error) if index == 0 => {
                 own_problem = Some(describe(member, &error, Some(label), timeout))
             }
@@ -81,18 +81,18 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
             // A member with a different label, or with TLS, cannot be in the local member's
             // cluster.
             Err(error @ (Error::Closed | Error::Tls)) => {
-                found.push(describe(member, &error, Some(label), timeout));
+                causes.push(describe(member, &error, Some(label), timeout));
             }
             Err(_) => {}
         }
     }
 
     match own_problem {
-        Some(problem) if !responders.is_empty() => found.push(problem),
-        None if responders.len() > 1 => found.extend(splits(&responders)),
+        Some(problem) if !responders.is_empty() => causes.push(problem),
+        None if responders.len() > 1 => causes.extend(splits(&responders)),
         _ => {}
     }
-    Splits { causes: found, running }
+    Splits { causes, running }
 }
 
 pub(super) fn describe_unacknowledged(Member { name, address }: &Member) -> String {
@@ -123,7 +123,9 @@ pub(super) fn splits(responders: &[Responder]) -> Vec<String> {
     for other in others {
         if other.listed.len() == 1 {
             splits.push(alone(other));
-        } else if !knows(local, other, responders) || !knows(other, local, responders) {
+        } else if !lists_transitively(local, other, responders)
+            || !lists_transitively(other, local, responders)
+        {
             splits
                 .push(format!("{} and {} are in separate clusters", local.machine, other.machine));
         }
@@ -134,21 +136,25 @@ pub(super) fn splits(responders: &[Responder]) -> Vec<String> {
 /// Describes two members that have the same position in the notification order, and so would both
 /// notify. This happens if only one of them still lists the previous instance of a restarted
 /// member.
-pub(super) fn shared_turn(
+pub(super) fn shared_position_problem(
     members: &[Responder],
     has_moved: impl Fn(&Responder) -> bool,
 ) -> Option<String> {
     let successor = |previous: &Identity| {
         members.iter().find(|member| has_moved(member) && member.replaces(previous))
     };
-    for one in members {
-        for other in members.iter().filter(|member| member.ahead().count() == one.ahead().count()) {
-            let mut extra =
-                one.ahead().filter(|member| other.ahead().all(|entry| entry != *member));
+    for lister in members {
+        for other in members
+            .iter()
+            .filter(|member| member.members_ahead().count() == lister.members_ahead().count())
+        {
+            let mut extra = lister
+                .members_ahead()
+                .filter(|member| other.members_ahead().all(|entry| entry != *member));
             if let Some(restarted) = extra.find_map(successor) {
                 return Some(format!(
                     "{} still lists the previous instance of {}, and notifies together with {} until that is dropped",
-                    one.machine, restarted.machine, other.machine
+                    lister.machine, restarted.machine, other.machine
                 ));
             }
         }
@@ -157,7 +163,7 @@ pub(super) fn shared_turn(
 }
 
 /// Returns true if one member lists another, directly or through the members that it lists.
-fn knows(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
+fn lists_transitively(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
     let mut known = BTreeSet::from([&from.identity]);
     // One round per member is enough: each round adds a member until the set is complete.
     for _ in all {
@@ -213,7 +219,7 @@ mod tests {
             for responder in &mut responders[..listers] {
                 responder.listed.insert((identity(2).0, name.to_vec()));
             }
-            shared_turn(&responders, |_| true).is_some()
+            shared_position_problem(&responders, |_| true).is_some()
         };
         assert!(is_shared(&[0], 1));
         assert!(!is_shared(&[0], 2), "both wait for it");
@@ -227,11 +233,11 @@ mod tests {
             let previous = (identity(restarted).0, vec![0]);
             responders[0].listed.insert(previous.clone());
             responders[1].suspects.insert(previous.clone());
-            let cause = shared_turn(&responders, |_| true).unwrap();
+            let cause = shared_position_problem(&responders, |_| true).unwrap();
             assert!(cause.starts_with("machine2 ") && cause.contains("with machine3"), "{cause}");
 
             responders[2].suspects.insert(previous);
-            assert_eq!(shared_turn(&responders, |_| true), None);
+            assert_eq!(shared_position_problem(&responders, |_| true), None);
         }
     }
 
