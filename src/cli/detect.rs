@@ -56,7 +56,7 @@ fn is_tunnel_of_run(running: &Running) -> bool {
     let interface = if is_pipe { running.interface.clone() } else { interface_name(running).ok() };
     let state = interface.and_then(|name| fetch_state_within(&name, QUERY_TIMEOUT).ok());
     let in_use = state.as_ref().and_then(|state| state.configuration.as_ref());
-    RunProcess::find(in_use.map_or(path, |it| &it.path)).is_some()
+    RunProcess::find(in_use.map_or(path, |configuration| &configuration.path)).is_some()
 }
 
 fn is_in_sidecar(command: Option<&Command>) -> bool {

@@ -50,7 +50,8 @@ fn similar_command(name: &str) -> Option<String> {
 /// existed.
 fn commands() -> impl Iterator<Item = String> {
     let commands = Cli::command();
-    let names: Vec<_> = commands.get_subcommands().map(|one| one.get_name().to_owned()).collect();
+    let names: Vec<_> =
+        commands.get_subcommands().map(|command| command.get_name().to_owned()).collect();
     // clap adds `help` only when it parses.
     names.into_iter().filter(|name| name != "run").chain(["help".to_owned()])
 }

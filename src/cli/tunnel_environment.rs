@@ -38,7 +38,8 @@ const TUNNEL_PREFIXES: [&str; 2] = ["SYSTEMD_NSS_", "NSS_WRAPPER_"];
 /// Returns the part of this process's environment that the tunnel of `hushwire run` gets.
 pub(super) fn variables() -> impl Iterator<Item = (OsString, OsString)> {
     let is_passed = |name: &str| {
-        TUNNEL_VARIABLES.contains(&name) || TUNNEL_PREFIXES.iter().any(|it| name.starts_with(it))
+        TUNNEL_VARIABLES.contains(&name)
+            || TUNNEL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     };
     std::env::vars_os().filter(move |(name, _)| name.to_str().is_some_and(is_passed))
 }

@@ -174,7 +174,7 @@ fn attach_unit(
         Failure::Failed(text) if request.is_repeated() && attach::has_begun(&service) => {
             Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
         }
-        other => other,
+        failure => failure,
     })
 }
 
@@ -260,7 +260,9 @@ fn gather(
         is_in_live_cluster,
         tunnel_runs: running.is_some(),
         is_strict: config.is_strict(),
-        has_peer_flags: service.alertmanager().is_some_and(|it| !it.flags().peers().is_empty()),
+        has_peer_flags: service
+            .alertmanager()
+            .is_some_and(|process| !process.flags().peers().is_empty()),
     };
     Ok((facts, running))
 }
@@ -399,12 +401,14 @@ fn check_gossip_port(
     let on_overlay = running.and_then(|status| member_address(status, config));
     let own = on_overlay.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
     let member = service.alertmanager();
-    let is_in_service =
-        |it: Process| Some(it) == member || it.unit().as_deref() == Some(service.name());
+    let is_in_service = |process: Process| {
+        Some(process) == member || process.unit().as_deref() == Some(service.name())
+    };
     // Do not report another Alertmanager on this overlay address. The advice to change the gossip
     // port would not help there.
-    let is_member =
-        |it: Process| is_in_service(it) || on_overlay.is_some_and(|own| it.flags().listens_on(own));
+    let is_member = |process: Process| {
+        is_in_service(process) || on_overlay.is_some_and(|own| process.flags().listens_on(own))
+    };
 
     let netns = running.map_or(OverlayNetns::Own, |status| OverlayNetns::of(status, Some(config)));
     let holder = netns.inside(|| PortHolder::find(&listeners::all(), own, is_member));

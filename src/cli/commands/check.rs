@@ -199,7 +199,7 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment, deploymen
     let for_all =
         config::read(&config.path).and_then(|it| parser::parse_for_all(&it, &config.path));
     let mut warnings = for_all
-        .map(|it| one_sided_settings(config, &it, environment, deployment))
+        .map(|for_all| one_sided_settings(config, &for_all, environment, deployment))
         .unwrap_or_default();
     if !config.allows_gossip() {
         let (cause, context) = (Cause::FilterBlocksGossip, Context::default());
@@ -237,7 +237,7 @@ fn host_warnings(
     let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
     warnings.extend(
         missing_privilege(config, place, running.map(|running| &running.status))
-            .map(|it| it.describe(deployment)),
+            .map(|error| error.describe(deployment)),
     );
     warnings.extend(strict::scope_warning(config, deployment));
 

@@ -45,7 +45,7 @@ pub(super) fn report(
     })?;
 
     let Standing { state, process, exception, awaits_peers, peers_outside } = standing;
-    let uid = process.and_then(|it| it.uid());
+    let uid = process.and_then(|process| process.uid());
     let unit = shell::quote(member.unwrap_or("UNIT"));
     Ok(json!({
         "daemon": daemon,
@@ -56,13 +56,13 @@ pub(super) fn report(
         },
         "member": {
             "state": state,
-            "exception": exception.map(|it| json!({"kind": kind(it), "advice": it.advice(&unit, deployment)})),
+            "exception": exception.map(|exception| json!({"kind": kind(exception), "advice": exception.advice(&unit, deployment)})),
             "awaits_peers": awaits_peers,
             "peers_outside": peers_outside,
-            "launcher": process.is_some_and(|it| it.launch_mode().is_some()),
-            "pid": process.map(|it| it.pid),
+            "launcher": process.is_some_and(|process| process.launch_mode().is_some()),
+            "pid": process.map(|process| process.pid),
             "uid": uid,
-            "age_seconds": process.and_then(|it| it.age()).map(|age| age.as_secs()),
+            "age_seconds": process.and_then(|process| process.age()).map(|age| age.as_secs()),
         },
     }))
 }
@@ -119,7 +119,7 @@ fn is_strict_in_force(config: &Config, environment: &Environment) -> bool {
 
 /// Returns true if `strict` names users, but not this one.
 fn misses(strict: &Strict, uid: u32) -> bool {
-    matches!(strict, Strict::Users(users) if users.iter().all(|it| accounts::uid(it) != Some(uid)))
+    matches!(strict, Strict::Users(users) if users.iter().all(|user| accounts::uid(user) != Some(uid)))
 }
 
 fn kind(exception: Exception) -> &'static str {

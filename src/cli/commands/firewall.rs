@@ -48,9 +48,9 @@ pub(super) fn run(
     let path = arguments.file.path();
     if arguments.remove {
         let removed = firewall::remove(path).map_err(Failure::failed)?;
-        let what =
+        let tables =
             if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
-        return Ok(writeln!(out, "removed: {what}")?);
+        return Ok(writeln!(out, "removed: {tables}")?);
     }
 
     install(path, environment, out)

@@ -137,7 +137,8 @@ fn host(text: &str) -> Result<PeerEndpoint, ValueError> {
         Err(_) => format!("{text}:{DEFAULT_LISTEN_PORT}"),
     };
 
-    let endpoint = with_port.parse().ok().filter(|it: &PeerEndpoint| it.protocol == Protocol::Udp);
+    let endpoint =
+        with_port.parse().ok().filter(|endpoint: &PeerEndpoint| endpoint.protocol == Protocol::Udp);
     endpoint.ok_or_else(|| {
         ValueError::new("this is no host that other machines can reach")
             .allowed("machine1.example.org, machine1.example.org:443, 192.0.2.1, [2001:db8::1]:443")
@@ -201,7 +202,7 @@ pub(super) fn run(
     );
     let mut notes = comment(&wrote);
     if let Some(service) =
-        load::service(config, deployment).filter(|it| it.has_in_store(name, config))
+        load::service(config, deployment).filter(|service| service.has_in_store(name, config))
     {
         notes += &comment(&format!(
             "note: {0}.service loads its key from elsewhere, so move this one there; see `systemctl cat {0}`.",
@@ -347,7 +348,7 @@ pub(super) fn block(
 
 fn one_or_list(values: &[impl Display]) -> String {
     match values {
-        [one] => format!("\"{one}\""),
+        [value] => format!("\"{value}\""),
         _ => list(values),
     }
 }

@@ -92,7 +92,8 @@ impl Guard {
     fn start(name: &str) -> io::Result<Self> {
         // Block the signals instead of handling them. Ctrl-C also reaches each `systemctl` that we
         // run, and those processes inherit the signal mask.
-        let signals = Blocked::new(SIGNALS.into_iter().filter(|it| !signals::is_ignored(*it)))?;
+        let signals =
+            Blocked::new(SIGNALS.into_iter().filter(|signal| !signals::is_ignored(*signal)))?;
         let state = State { signals, lock: None, is_changing: false, received: None };
         let guard = Self(Arc::new(Mutex::new(state)));
 

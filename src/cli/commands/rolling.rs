@@ -82,7 +82,8 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
     let mut check = JoinCheck::before_move();
     let mut left_when_seen = None;
     let movable = retry(TUNNEL_TIMEOUT, |left| {
-        let Some(cluster) = service.alertmanager().and_then(|it| LiveCluster::of(it, for_all))
+        let Some(cluster) =
+            service.alertmanager().and_then(|process| LiveCluster::of(process, for_all))
         else {
             // The other members may have stopped for good, or only for a restart.
             let is_gone = left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
@@ -116,7 +117,7 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
         // longer than `ALONE_TIMEOUT`. Once is enough: if it looks alone later, it may only be
         // suspecting the others for a moment.
         has_met_member =
-            has_met_member || Service::load(name).is_ok_and(|it| has_other_members(&it));
+            has_met_member || Service::load(name).is_ok_and(|service| has_other_members(&service));
         if has_met_member {
             return check_with_running(&mut check, for_all, left);
         }
@@ -152,7 +153,9 @@ pub(super) fn answering_member(
     for_all: &Config,
 ) -> Result<Option<String>, ClientError> {
     let status = Daemon::of(for_all).poll()?;
-    Ok(status.and_then(|it| first_to_answer(name, &for_all.for_addresses(&it.interface.address))))
+    Ok(status.and_then(|status| {
+        first_to_answer(name, &for_all.for_addresses(&status.interface.address))
+    }))
 }
 
 fn first_to_answer(name: &str, config: &Config) -> Option<String> {
@@ -246,7 +249,7 @@ pub(super) fn has_other_members(service: &Service) -> bool {
         let observed = Observed::of(process);
         observed.members(&observed.label().unwrap_or_default()).map_or(0, |listed| listed.len())
     };
-    service.alertmanager().and_then(|it| it.in_its_netns(|| count(it))) > Some(1)
+    service.alertmanager().and_then(|process| process.in_its_netns(|| count(process))) > Some(1)
 }
 
 /// Waits until a member that is back on its old flags lists other members, and reaches them.
@@ -254,7 +257,8 @@ pub(super) fn has_other_members(service: &Service) -> bool {
 pub(super) fn rejoin_warning(name: &str) -> Option<String> {
     let rejoined = retry(JOIN_TIMEOUT, |_| {
         let process = Service::load(name).ok().and_then(|service| service.alertmanager());
-        let checked = process.and_then(|it| it.in_its_netns(|| check_rejoined(&Observed::of(it))));
+        let checked = process
+            .and_then(|process| process.in_its_netns(|| check_rejoined(&Observed::of(process))));
         let checked = checked.unwrap_or_else(|| Err("it does not run".to_owned()));
         checked.map_err(|cause| NotJoined::Yet(vec![cause]))
     });

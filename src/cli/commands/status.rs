@@ -185,7 +185,7 @@ fn cluster_json(state: &ClusterState) -> Value {
     for (row, machine) in state.machines.iter().enumerate() {
         let symptoms = state.symptoms.get(&machine.public_key);
         for (column, peer) in machine.report.iter().flat_map(|report| &report.peers).enumerate() {
-            let symptom = symptoms.and_then(|all| all.get(&peer.public_key));
+            let symptom = symptoms.and_then(|symptoms| symptoms.get(&peer.public_key));
             value["machines"][row]["report"]["peers"][column]["trouble"] = json!(symptom);
         }
     }
@@ -349,7 +349,7 @@ fn render_privileges(status: &Status) -> String {
 fn capability_names(capabilities: &[String]) -> String {
     match capabilities {
         [] => "no capability".to_owned(),
-        some => some.join(" "),
+        names => names.join(" "),
     }
 }
 

@@ -51,13 +51,17 @@ pub(super) fn run(
         overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
         unwritable(Path::new(SOCKET_DIRECTORY), &format!("the tmpfs {RUN_TMPFS}")),
         open_to_others(Path::new(SOCKET_DIRECTORY), deployment),
-        state.path().parent().and_then(|it| unwritable(it, "a writable volume there")),
+        state
+            .path()
+            .parent()
+            .and_then(|directory| unwritable(directory, "a writable volume there")),
         privileged_port(&config),
         other_namespace(&config),
         omitted_by_strict(&config, arguments.uid),
     ];
 
-    let lines: Vec<_> = problems.iter().flatten().map(|it| format!("hushwire: {it}")).collect();
+    let lines: Vec<_> =
+        problems.iter().flatten().map(|problem| format!("hushwire: {problem}")).collect();
     if lines.is_empty() { Ok(()) } else { Err(Failure::Failed(lines.join("\n"))) }
 }
 

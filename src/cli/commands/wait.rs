@@ -275,8 +275,8 @@ impl<'a> Checks<'a> {
         status: &Status,
         out: &mut dyn Write,
     ) -> Result<(), Failure> {
-        for what in &self.progress.unchecked {
-            remark(format_args!("not checked: {what}"));
+        for check in &self.progress.unchecked {
+            remark(format_args!("not checked: {check}"));
         }
 
         let up = status.peers.iter().filter(|peer| peer.up).count();

@@ -27,8 +27,10 @@ pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
     process["no_core_dump"] = json!(true);
     value["rights"]["process"] = process;
     let helper = status.parent.as_ref();
-    value["rights"]["helper"] =
-        helper.map_or(Value::Null, |it| json!({ "pid": it.pid, "capabilities": it.capabilities }));
+    value["rights"]["helper"] = helper.map_or(
+        Value::Null,
+        |parent| json!({ "pid": parent.pid, "capabilities": parent.capabilities }),
+    );
 
     // The firewall filters packets, and counts them for all peers together.
     let Refused { incoming, outgoing } = status.interface.refused;

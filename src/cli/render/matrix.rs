@@ -53,7 +53,8 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let digits = machines.len().to_string().len();
     let notes: Vec<_> = machines.iter().map(|machine| note(cluster, machine)).collect();
     let notes_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or_default();
-    let longest = machines.iter().map(|it| it.label().chars().count()).max().unwrap_or_default();
+    let longest =
+        machines.iter().map(|machine| machine.label().chars().count()).max().unwrap_or_default();
     // Two spaces, the number of the machine, a space, its name, two spaces, the cells, two spaces,
     // and the note.
     let cells = (digits + 1) * machines.len() - 1;
@@ -84,7 +85,7 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
 
 /// Returns a note if the report of a machine is missing or was relayed.
 fn note(cluster: &Cluster, machine: &Machine) -> String {
-    let number = |key: &String| cluster.machines.iter().position(|it| it.public_key == *key);
+    let number = |key: &String| cluster.machines.iter().position(|relay| relay.public_key == *key);
     match (&machine.report, machine.through.as_ref().and_then(number)) {
         (None, _) => "no answer".to_owned(),
         (Some(_), Some(index)) => format!("through {}", index + 1),

@@ -65,7 +65,7 @@ impl Host {
         // Read the previous container from the files too, because hushwire may not be running.
         let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
-        let running = self.status().and_then(|it| it.status.interface.netns);
+        let running = self.status().and_then(|state| state.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.change(|transaction| {
@@ -80,10 +80,10 @@ impl Host {
             let has_new_files = self.declare(transaction, netns)?;
 
             if may_restart {
-                let kept = self.status().filter(|it| {
+                let kept = self.status().filter(|state| {
                     !has_new_files
-                        && has_loaded(it, wanted)
-                        && !has_old_key(it, &self.public_key, Some(&self.unit))
+                        && has_loaded(state, wanted)
+                        && !has_old_key(state, &self.public_key, Some(&self.unit))
                 });
                 match kept {
                     None => transaction.restart().map_err(|error| self.with_log(&error))?,
@@ -263,7 +263,7 @@ impl Host {
     /// Returns why a reload has failed. This asks hushwire first, because the journal may not have
     /// the reason yet.
     fn explain_reload(&self, error: &io::Error) -> io::Error {
-        match self.status().and_then(|it| it.status.configuration?.refusal) {
+        match self.status().and_then(|state| state.status.configuration?.refusal) {
             Some(reason) => io::Error::other(format!(
                 "the reload of {} was refused: {reason}",
                 self.config.path.display()
@@ -303,7 +303,7 @@ impl Host {
         let Some(container) = left.and_then(engine::namespace) else { return };
         let Ok(own) = Namespace::open(Path::new(crate::sys::namespace::OWN)) else { return };
         let in_use = followed.and_then(engine::namespace);
-        if own.is(&container) || in_use.is_some_and(|it| it.is(&container)) {
+        if own.is(&container) || in_use.is_some_and(|namespace| namespace.is(&container)) {
             return;
         }
 
@@ -351,11 +351,14 @@ fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
         };
         let has_address = || {
             let present = overlay::addresses_of_others(|name, _| name != interface.name);
-            present.iter().any(|(it, _)| interface.address.iter().any(|own| own.addr() == *it))
+            present
+                .iter()
+                .any(|(address, _)| interface.address.iter().any(|own| own.addr() == *address))
         };
         // If the container exits just now, the next poll notices that.
         let namespace = process.namespace().ok().flatten();
-        is_up = is_up && namespace.is_some_and(|it| it.inside(has_address).unwrap_or(false));
+        is_up = is_up
+            && namespace.is_some_and(|namespace| namespace.inside(has_address).unwrap_or(false));
     }
     (!is_up).then(|| format!("{} has not come up: {}", interface.name, interface.detail))
 }

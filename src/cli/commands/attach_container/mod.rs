@@ -89,7 +89,7 @@ pub(super) fn attach(
         refuse_harm(&host, &wanted, found.as_ref(), running.as_deref())?;
     }
 
-    let is_on_host = found.as_ref().is_some_and(|it| it.details.is_on_host_network());
+    let is_on_host = found.as_ref().is_some_and(|container| container.details.is_on_host_network());
     let netns = (!is_on_host).then_some(Netns::Container(wanted));
     if netns.is_some() {
         refuse_other_user(&host.unit)?;
@@ -134,8 +134,8 @@ pub(super) fn detach(
     let wanted = parse(target, config)?;
     let netns = Netns::Container(wanted.clone());
 
-    if let Some(other) = host.own_netns().filter(|own| *own != netns) {
-        return Err(refusal(format_args!("hushwire follows {other}, not {netns}")));
+    if let Some(followed) = host.own_netns().filter(|own| *own != netns) {
+        return Err(refusal(format_args!("hushwire follows {followed}, not {netns}")));
     }
     if host.own_netns().is_none() && host.leaving().as_ref() != Some(&netns) {
         if let Some(shared) = &config.interface.netns {
@@ -245,7 +245,8 @@ fn config_with(target: &str) -> PathBuf {
     let wanted = Netns::parse(target, socket).ok();
     let files =
         fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
-    let mut configs = files.filter(|path| path.extension().is_some_and(|it| it == "toml"));
+    let mut configs =
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
     let followed =
         |path: &Path| Netns::read_beside(path, socket).or_else(|| host::leaving(path, socket));
     let found = configs.find(|path| wanted.is_some() && followed(path) == wanted);
@@ -269,24 +270,25 @@ fn refuse_harm(
     found: Option<&Inspected>,
     running: Option<&str>,
 ) -> Result<(), Failure> {
-    let first =
-        found.and_then(|it| it.details.pid()).map(|pid| Process { pid: pid.cast_unsigned() });
-    let is_on_host = found.is_some_and(|it| it.details.is_on_host_network());
+    let first = found
+        .and_then(|container| container.details.pid())
+        .map(|pid| Process { pid: pid.cast_unsigned() });
+    let is_on_host = found.is_some_and(|container| container.details.is_on_host_network());
     let gets_interface = |process: &Process| {
         first.is_some_and(|first| process.shares_netns(first))
             || is_on_host && process.is_in_this_namespace()
     };
-    let running = running.map(|it| format!(". {it}")).unwrap_or_default();
+    let running = running.map(|running| format!(". {running}")).unwrap_or_default();
 
     let member = Member::find(&host.config)?
-        .filter(|it| it.needs_overlay || it.has_overlay_address || it.is_silent);
-    if let Some(member) = member.filter(|it| !gets_interface(&it.process)) {
-        let other = match found {
+        .filter(|member| member.needs_overlay || member.has_overlay_address || member.is_silent);
+    if let Some(member) = member.filter(|member| !gets_interface(&member.process)) {
+        let target = match found {
             Some(container) => format!("container {}", container.details.name()),
             None => format!("{}, which matches no container,", Netns::Container(wanted.clone())),
         };
         return Err(refusal(format_args!(
-            "{} uses the overlay, and {other} would take the interface away. A machine has one member: name its \
+            "{} uses the overlay, and {target} would take the interface away. A machine has one member: name its \
              container, stop it first, or use --force{running}",
             member.process.describe()
         )));
@@ -314,10 +316,10 @@ fn refuse_harm(
     // lists outside the overlay is already cut off or gone.
     let has_strict =
         || matches!(overlay::installed_strict(&host.config.interface.name), Ok(Some(_)));
-    let would_be_cut = |it: &Process| {
-        let has_moved = it.launch_mode() == Some(LaunchMode::Overlay);
-        !(has_moved && it.in_its_netns(has_strict) == Some(true))
-            && LiveCluster::of(*it, &host.config).is_some()
+    let would_be_cut = |process: &Process| {
+        let has_moved = process.launch_mode() == Some(LaunchMode::Overlay);
+        !(has_moved && process.in_its_netns(has_strict) == Some(true))
+            && LiveCluster::of(*process, &host.config).is_some()
     };
     if host.config.is_strict() && inside.iter().any(would_be_cut) {
         return Err(refusal(format_args!(
@@ -331,14 +333,16 @@ fn refuse_harm(
 /// Returns another program that has the gossip port in the network namespace of a container.
 fn port_holder(container: &Inspected, config: &Config) -> Option<PortHolder> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
-    let is_member = |it: Process| it.container().is_some_and(|(_, id)| id == container.details.id);
+    let is_member =
+        |process: Process| process.container().is_some_and(|(_, id)| id == container.details.id);
     let find = || PortHolder::find(&listeners::all(), own, is_member);
     let holder = match container.details.is_on_host_network() {
         true => find(),
         false => container.process?.in_its_netns(find)?,
     };
     // The proxy of a live cluster keeps the port until its member restarts.
-    let is_live = || container.process.is_some_and(|it| LiveCluster::of(it, config).is_some());
+    let is_live =
+        || container.process.is_some_and(|process| LiveCluster::of(process, config).is_some());
     holder.filter(|holder| !(holder.is_proxy() && is_live()))
 }
 
@@ -453,7 +457,7 @@ impl Member {
             // hushwire is stopped. An Alertmanager with the overlay address still counts, because
             // it gets its interface back when hushwire starts.
             None => {
-                let is_waiting = |it: &Process| it.flags().listens_on(own);
+                let is_waiting = |process: &Process| process.flags().listens_on(own);
                 let process = live_cluster::processes().into_iter().find(is_waiting)?;
                 Some(Self {
                     process,
@@ -482,10 +486,14 @@ fn describe(
             return format!("attached {target}, from `systemctl restart {}` on", host.unit.name);
         }
     };
-    let state = match found.map(|it| &it.details) {
+    let state = match found.map(|container| &container.details) {
         _ if request.no_restart => return result,
-        Some(it) if it.is_on_host_network() => format!("it shares {interface} with the host"),
-        Some(it) if it.pid().is_some() => format!("{interface} is in container {}", it.name()),
+        Some(details) if details.is_on_host_network() => {
+            format!("it shares {interface} with the host")
+        }
+        Some(details) if details.pid().is_some() => {
+            format!("{interface} is in container {}", details.name())
+        }
         Some(_) => format!("it is not running, and gets {interface} when it starts"),
         None => {
             format!("it does not exist yet, and gets {interface} when it starts{}", rootless_note())
