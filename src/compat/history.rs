@@ -68,7 +68,8 @@ pub mod moment {
     impl Moment {
         pub fn unix(&self, now: u64, zone: impl Fn(i64) -> i64) -> Result<u64, String> {
             let resolve = |offset| {
-                let offset = Offset::from_seconds(offset as i32).map_err(|it| it.to_string())?;
+                let offset =
+                    Offset::from_seconds(offset as i32).map_err(|error| error.to_string())?;
                 self.0.resolve(now, &TimeZone::fixed(offset))
             };
             // Resolve twice: first with today's UTC offset, then with the offset at the resulting

@@ -70,8 +70,9 @@ pub fn differences(now: &[(Member, State)], before: &[(Member, State)], time: i6
                     && version.expires > time + 60
                     && state.entries.get(key).is_none_or(|own| own.changed < version.changed)
             };
-            let counts =
-                before.iter().map(|(it, its)| (its.entries.iter().filter(lacks).count(), &it.name));
+            let counts = before.iter().map(|(member, earlier)| {
+                (earlier.entries.iter().filter(lacks).count(), &member.name)
+            });
             if let Some((count @ 1.., other)) = counts.max() {
                 let plural = if count == 1 { "" } else { "s" };
                 differences.push(format!("{name} lacks {count} {noun}{plural} that {other} has"));

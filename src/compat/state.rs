@@ -35,8 +35,11 @@ impl DaemonState {
 
 impl From<Status> for DaemonState {
     fn from(status: Status) -> Self {
-        let mut conflicts: Vec<_> =
-            status.configuration.iter().flat_map(|it| &it.conflicts).collect();
+        let mut conflicts: Vec<_> = status
+            .configuration
+            .iter()
+            .flat_map(|configuration| &configuration.conflicts)
+            .collect();
         let (mut symptoms, mut fallbacks) = (Symptoms::new(), BTreeMap::new());
         for peer in &status.peers {
             let key = || peer.public_key.clone();
@@ -61,7 +64,9 @@ impl From<Status> for DaemonState {
 
 impl From<Cluster> for ClusterState {
     fn from(cluster: Cluster) -> Self {
-        let symptoms = |it: &Machine| Some((it.public_key.clone(), it.report.as_ref()?.symptoms()));
+        let symptoms = |machine: &Machine| {
+            Some((machine.public_key.clone(), machine.report.as_ref()?.symptoms()))
+        };
         let symptoms = cluster.machines.iter().filter_map(symptoms).collect();
         Self { symptoms, cluster, outside: None, clock_offsets: Default::default() }
     }
