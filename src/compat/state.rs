@@ -40,7 +40,8 @@ impl From<Status> for DaemonState {
             .iter()
             .flat_map(|configuration| &configuration.conflicts)
             .collect();
-        let (mut symptoms, mut fallbacks) = (Symptoms::new(), BTreeMap::new());
+        let mut symptoms = Symptoms::new();
+        let mut fallbacks = BTreeMap::new();
         for peer in &status.peers {
             let key = || peer.public_key.clone();
             let noted = [Fallback::Connecting, Fallback::Down].into_iter().find(|state| {

@@ -68,7 +68,7 @@ pub(super) fn run(
     let (config, _) = read_or_last_known_good(path, environment, |text| {
         load::parse_for_flags(text, path, environment, deployment)
     })?;
-    let (mut flags, remarks) = cluster_flags(&config);
+    let ClusterFlags { mut flags, remarks } = cluster_flags(&config);
     for text in remarks {
         remark(text);
     }
@@ -110,9 +110,16 @@ fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failur
     Ok(writeln!(out, "removed from {name}: {}\nbackup: {}", flags.join(" "), backup.display())?)
 }
 
-/// Returns the flags, and a remark for each peer that Alertmanager cannot reach.
-pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
-    let Some(membership) = Membership::of(config) else { return (Vec::new(), Vec::new()) };
+#[derive(Default)]
+pub(super) struct ClusterFlags {
+    pub(super) flags: Vec<String>,
+    /// Warnings for the operator, such as a peer that Alertmanager cannot reach.
+    remarks: Vec<String>,
+}
+
+/// Returns the cluster flags for this machine's Alertmanager.
+pub(super) fn cluster_flags(config: &Config) -> ClusterFlags {
+    let Some(membership) = Membership::of(config) else { return ClusterFlags::default() };
     let own = membership.own.ip();
 
     let mut remarks = Vec::new();
@@ -142,7 +149,7 @@ pub(super) fn cluster_flags(config: &Config) -> (Vec<String>, Vec<String>) {
         }
     }
 
-    (membership.flags(), remarks)
+    ClusterFlags { flags: membership.flags(), remarks }
 }
 
 #[cfg(test)]
@@ -160,7 +167,7 @@ mod tests {
         });
         let text = blocks.collect::<String>();
         let config = parse_for_all(&text, Path::new("t.toml")).unwrap().for_block(Some(0));
-        let (flags, remarks) = cluster_flags(&config);
+        let ClusterFlags { flags, remarks } = cluster_flags(&config);
         (flags.join(" "), remarks)
     }
 

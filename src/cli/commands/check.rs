@@ -86,7 +86,8 @@ pub(super) fn run(
 
     let Valid { config, keys, risks } = validate(path, environment, deployment)?;
     risks.iter().for_each(|risk| warn(risk));
-    let (place, member) = (place_of(path, &config), arguments.member.as_deref());
+    let place = place_of(path, &config);
+    let member = arguments.member.as_deref();
     let report = check_report::report(&config, &keys, place, member, environment, deployment)?;
     Ok(writeln!(out, "{report:#}")?)
 }
@@ -202,7 +203,8 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment, deploymen
         .map(|for_all| one_sided_settings(config, &for_all, environment, deployment))
         .unwrap_or_default();
     if !config.allows_gossip() {
-        let (cause, context) = (Cause::FilterBlocksGossip, Context::default());
+        let cause = Cause::FilterBlocksGossip;
+        let context = Context::default();
         warnings.push(format!("{}; {}", cause.message(context), cause.fix(context)));
     }
     warnings.extend(strict::scope_warning(config, deployment));

@@ -336,7 +336,8 @@ pub(super) fn block(
         [] => String::new(),
         _ => format!("endpoint = {}\n", one_or_list(endpoints)),
     };
-    let (public_key, allowed_ips) = (one_or_list(public_keys), list(addresses));
+    let public_key = one_or_list(public_keys);
+    let allowed_ips = list(addresses);
     format!(
         "[[peer]]\n\
          name = \"{name}\"\n\

@@ -97,7 +97,8 @@ impl Guard {
         let state = State { signals, lock: None, is_changing: false, received: None };
         let guard = Self(Arc::new(Mutex::new(state)));
 
-        let (watcher, name) = (guard.clone(), name.to_owned());
+        let watcher = guard.clone();
+        let name = name.to_owned();
         thread::Builder::new().spawn(move || {
             loop {
                 thread::sleep(POLL_INTERVAL);

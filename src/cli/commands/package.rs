@@ -118,8 +118,7 @@ fn overlay_flags(environment: &Environment) -> Vec<String> {
         return flags::alone();
     }
 
-    let (flags, _remarks) = alertmanager_flags::cluster_flags(&config);
-    flags
+    alertmanager_flags::cluster_flags(&config).flags
 }
 
 fn warn(problem: &dyn std::fmt::Display) {

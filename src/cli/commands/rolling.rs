@@ -111,7 +111,8 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 
 /// Waits until the restarted member has joined. The error names the cause.
 pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
-    let (mut check, mut has_met_member) = (JoinCheck::before_rollback(), false);
+    let mut check = JoinCheck::before_rollback();
+    let mut has_met_member = false;
     retry(JOIN_TIMEOUT, |left| {
         // First check only that the member lists another member, because the full check can take
         // longer than `ALONE_TIMEOUT`. Once is enough: if it looks alone later, it may only be
@@ -177,7 +178,8 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
         process.in_its_netns(|| find_splits(&members, &process.flags().label()))
     };
 
-    let (mut most_running, mut is_silent) = (0, false);
+    let mut most_running = 0;
+    let mut is_silent = false;
     let checked = retry(JOIN_TIMEOUT, |left| {
         let status = Daemon::of(for_all).poll();
         is_silent = status.is_err();

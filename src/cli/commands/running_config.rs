@@ -11,7 +11,19 @@ use crate::health::status::Status;
 /// The configuration as it was last read.
 #[derive(Default)]
 pub(super) struct RunningConfig {
-    last: Option<(Source, Config)>,
+    last: Option<Cached>,
+}
+
+/// The result of [`RunningConfig::refresh`].
+pub(super) struct Refreshed<'a> {
+    pub(super) config: &'a Config,
+    /// True if this call has loaded the configuration, instead of returning the cached one.
+    pub(super) is_new: bool,
+}
+
+struct Cached {
+    source: Source,
+    config: Config,
 }
 
 /// The inputs whose change makes the configuration outdated.
@@ -26,7 +38,7 @@ struct Source {
 }
 
 impl RunningConfig {
-    /// Returns the current configuration, and true if it was read anew. `option` is the flag that
+    /// Returns the current configuration, from the cache if possible. `option` is the flag that
     /// needs it, for the error message.
     pub(super) fn refresh(
         &mut self,
@@ -34,7 +46,7 @@ impl RunningConfig {
         option: &str,
         environment: &Environment,
         deployment: &Deployment,
-    ) -> Result<(&Config, bool), Failure> {
+    ) -> Result<Refreshed<'_>, Failure> {
         let Some(running) = &status.configuration else {
             let text = format!("{option} needs a configuration file, and this interface has none");
             return Err(Failure::failed(text));
@@ -51,11 +63,11 @@ impl RunningConfig {
         };
 
         let (current, is_new) = match self.last.take() {
-            None => ((source, read()?), true),
-            Some(last) if last.0 == source => (last, false),
+            None => (Cached { source, config: read()? }, true),
+            Some(last) if last.source == source => (last, false),
             // The file or the key may be half written, so the next poll tries again.
-            Some(last) => read().map_or((last, false), |config| ((source, config), true)),
+            Some(last) => read().map_or((last, false), |config| (Cached { source, config }, true)),
         };
-        Ok((&self.last.insert(current).1, is_new))
+        Ok(Refreshed { config: &self.last.insert(current).config, is_new })
     }
 }

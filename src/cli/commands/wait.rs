@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::{ArgGroup, Args};
 
 use super::rolling::{cannot_enter, check_joined};
-use super::running_config::RunningConfig;
+use super::running_config::{Refreshed, RunningConfig};
 use super::{Environment, Failure, interface_name, remark, unanswered};
 use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::convergence::tunnels::TunnelCheck;
@@ -227,7 +227,7 @@ impl<'a> Checks<'a> {
             return Ok(());
         };
 
-        let (config, is_new) =
+        let Refreshed { config, is_new } =
             self.config.refresh(status, option, self.environment, self.deployment)?;
         if is_new {
             self.is_strict = config.is_strict();
@@ -246,7 +246,10 @@ impl<'a> Checks<'a> {
         if next.missing.is_empty() && arguments.joined {
             match check_joined(&mut self.join, config, status, left()) {
                 Ok(joined) => self.joined = Some(joined),
-                Err(NotJoined::Yet(unmet)) => (next.missing, next.pause) = (unmet, JOINED_INTERVAL),
+                Err(NotJoined::Yet(unmet)) => {
+                    next.missing = unmet;
+                    next.pause = JOINED_INTERVAL;
+                }
                 Err(NotJoined::Never(cause)) => return Err(Failure::failed(cause)),
             }
         }

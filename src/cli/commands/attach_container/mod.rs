@@ -130,7 +130,8 @@ pub(super) fn detach(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let host = load(&config_with(target), environment)?;
-    let (config, unit) = (&host.config, &host.unit.name);
+    let config = &host.config;
+    let unit = &host.unit.name;
     let wanted = parse(target, config)?;
     let netns = Netns::Container(wanted.clone());
 
@@ -477,7 +478,8 @@ fn describe(
     found: Option<&Inspected>,
     attached: Attached,
 ) -> String {
-    let (target, interface) = (request.target, &host.config.interface.name);
+    let target = request.target;
+    let interface = &host.config.interface.name;
     let result = match (attached, request.no_restart) {
         (Attached::Unchanged, _) => format!("{target} is already attached"),
         (Attached::Reloaded, _) => format!("reloaded the changed file; {target} is attached"),
