@@ -12,7 +12,7 @@ use super::memberlist::{self, Alive, Error, Member, MemberList};
 use crate::config::model::Config;
 use crate::sys::parallel;
 
-/// The time for a ping and its acknowledgement. It covers one retransmitted SYN.
+/// The timeout for a ping and its acknowledgement. It allows for one retransmitted SYN.
 const PING_TIMEOUT: Duration = Duration::from_millis(2500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -1,5 +1,5 @@
-//! The launcher's command: finds Alertmanager among its words, behind any prefix such as `env`,
-//! `nice` or `tini --`.
+//! Finds Alertmanager's binary in the launcher's command, after any prefix such as `env`, `nice`
+//! or `tini --`.
 //!
 //! `systemd/launch.sh` has the same search, for a machine without the binary.
 

@@ -42,15 +42,15 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESULT_LEN: u64 = 32 << 20;
 const MAX_MESSAGE_LEN: u64 = 500;
 
-/// The kind of error if the decoder itself has failed, which says nothing about the server.
+/// The error kind for a failure of the decoder itself, which says nothing about the server.
 pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
 
 /// The function that reports a decoder's failure. [`enable`] sets it; until then, no child process
 /// is used.
 static REPORT: OnceLock<fn(String)> = OnceLock::new();
 
-/// A part of a response that is passed on as it arrives, so that a response of any size fits in
-/// memory.
+/// A part of a response that is streamed to the caller, so that memory use does not depend on the
+/// response's size.
 pub(super) type Record = [u64; 4];
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Record);
 

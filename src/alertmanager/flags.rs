@@ -165,7 +165,7 @@ impl Flags {
             .is_some_and(|own| own == socket || is_wildcard(own) && is_wildcard(socket))
     }
 
-    /// Returns the gossip port; `None` if that is closed.
+    /// Returns the gossip port; `None` if clustering is disabled.
     pub(crate) fn gossip_port(&self) -> Option<u16> {
         self.listen_address().map(|address| address.port())
     }
@@ -296,7 +296,7 @@ pub(crate) fn parse_address(text: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip.to_canonical(), port.parse().ok()?))
 }
 
-/// Returns true for a single IP address with a port.
+/// Returns true for an IP address with a port, unless the address is a wildcard.
 fn is_specific(text: &str) -> bool {
     parse_address(text).is_some_and(|address| !address.ip().is_unspecified())
 }

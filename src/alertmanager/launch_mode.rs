@@ -5,7 +5,7 @@
 
 use crate::alertmanager::flags::Migration;
 
-/// The cluster flags that an Alertmanager has got from the launcher.
+/// Which cluster flags the launcher has given an Alertmanager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LaunchMode {
     Overlay,

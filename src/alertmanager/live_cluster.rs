@@ -69,7 +69,7 @@ pub(crate) enum NextStep {
     Guess(String),
 }
 
-/// A [`warning`] that another thread determines, so that a frozen Alertmanager cannot hold up a
+/// A [`warning`] computed in a background thread, so that a hung Alertmanager cannot block a
 /// reload.
 pub(crate) struct PendingWarning(Receiver<Option<String>>);
 
@@ -96,7 +96,7 @@ struct LocalMember {
     /// proxy.
     is_proxied: bool,
     /// True if the installed rules of `strict` block its gossip. It may still list members that it
-    /// meets through the tunnel.
+    /// reaches through the tunnel.
     is_cut_off: bool,
 }
 
@@ -150,12 +150,12 @@ impl Exception {
     }
 }
 
-/// Names the procedure for members that cannot take a rolling restart, and its guide.
+/// Names the procedure, and its guide, for members that cannot move by a rolling restart.
 pub(crate) fn quick_restart() -> String {
     format!("the quick restart; see {QUICK_RESTART_PAGE}")
 }
 
-/// Returns what a rolling restart needs in addition, if the members gossip through proxies.
+/// Returns the extra advice for a rolling restart of members that gossip through proxies.
 pub(crate) fn proxy_advice() -> String {
     format!(
         "During this rolling restart, keep the proxies on the hosts running until the last member has moved; see \
@@ -193,7 +193,7 @@ fn listener_uid(address: SocketAddr) -> Option<u32> {
 /// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on
 /// the overlay.
 ///
-/// `fix` returns how the member of this machine gets the launcher.
+/// `fix` returns the instructions for adding the launcher to this machine's member.
 pub(crate) fn next_step(
     config: &Config,
     deployment: &Deployment,
@@ -226,7 +226,7 @@ pub(crate) fn next_step(
     })
 }
 
-/// Returns a warning if `strict` is on beside a live cluster.
+/// Returns a warning if `strict` is on while a live cluster gossips outside the overlay.
 pub(crate) fn warning(config: &Config, deployment: &Deployment) -> Option<String> {
     if !config.is_strict() {
         return None;

@@ -19,7 +19,7 @@ use crate::sys::{self, file};
 pub(crate) const LISTEN: &str = "--cluster.listen-address";
 pub(crate) const PEER: &str = "--cluster.peer";
 
-/// Where the Alertmanager of this machine listens, and where its peers do.
+/// The gossip addresses of this machine's Alertmanager and its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Membership {
     pub(crate) own: SocketAddr,
@@ -57,7 +57,7 @@ impl Membership {
         Ok(serde_json::from_slice(&file::read(path, file::MAX_LEN)?)?)
     }
 
-    /// Publishes the membership, unless the file has it already.
+    /// Publishes the membership, unless the file is already up to date.
     pub(crate) fn publish(&self, path: &Path) -> io::Result<()> {
         if Self::read(path).is_ok_and(|published| published == *self) {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Everything that puts an Alertmanager on the overlay, and checks that it has joined.
 //!
 //! Alertmanager's flags come from units, scripts, Compose files and charts, which hushwire must not
-//! edit. All of them end in one argument list, which the launcher rewrites. Nothing here may keep
+//! edit. They all result in one argument list, which the launcher rewrites. Nothing here may keep
 //! an Alertmanager from starting.
 //!
 //! The jobs:
@@ -9,7 +9,7 @@
 //! - [`launch`]: `hushwire exec`, and the flags that it adds
 //! - [`install`]: `attach`, `detach` and the uninstall, which change how a service of [`systemd`]
 //!   starts
-//! - [`observe`]: what `doctor`, `wait` and `attach` see of the local Alertmanager
+//! - [`observe`]: inspects the local Alertmanager for `doctor`, `wait` and `attach`
 //! - [`container`]: the containers of Alertmanager, and what their definitions lack
 //! - [`convergence`]: whether this member has joined, and whether the next one may restart
 //! - [`standing`]: whether the member is absent, alone, in a live cluster or on the overlay, for
@@ -20,12 +20,12 @@
 //! Shared modules:
 //!
 //! - [`membership`]: the gossip addresses of this member and its peers, which the daemon publishes
-//! - [`command`]: finds Alertmanager among the words of a command; [`words`] splits a line into
-//!   them
+//! - [`command`]: finds Alertmanager's binary in a command
+//! - [`words`]: splits a line into words
 //! - [`flags`]: parses and rewrites an argument list
 //! - [`launch_mode`]: how the launcher has started an Alertmanager
-//! - [`memberlist`]: a client of the gossip port; [`decoder`]: the sandbox for its responses, and
-//!   those of the API
+//! - [`memberlist`]: a client of the gossip port
+//! - [`decoder`]: the sandbox that parses the responses of the gossip port and the API
 //! - [`census`]: which member answers at an address
 
 pub(crate) mod census;

@@ -1,5 +1,5 @@
-//! Where this machine's member stands: absent, alone, in a live cluster outside the overlay, or on
-//! the overlay.
+//! Determines the state of this machine's member: absent, alone, in a live cluster outside the
+//! overlay, or on the overlay.
 //!
 //! Automation uses the result to decide whether to turn `strict` on, and no running hushwire is
 //! needed for it. A wrong result would split a live cluster, so a state that cannot be observed is
@@ -54,7 +54,7 @@ pub(crate) enum State {
     Overlay,
 }
 
-/// What was observed of the member.
+/// The observed state of the member.
 #[derive(Default)]
 pub(crate) struct Standing {
     pub(crate) state: State,
@@ -78,8 +78,8 @@ enum PollError {
 }
 
 impl Standing {
-    /// Observes the member until its state is clear. `config.path` must be the file of hushwire's
-    /// service.
+    /// Polls the member until its state is known. `config.path` must be the configuration file
+    /// that hushwire's service uses.
     #[expect(clippy::disallowed_methods, reason = "it measures its own timeouts")]
     pub(crate) fn observe(target: &Target<'_>, config: &Config) -> Result<Self, String> {
         if !config.interface.has_alertmanager {

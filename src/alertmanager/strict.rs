@@ -41,7 +41,7 @@ struct Listeners {
 }
 
 impl Confinement {
-    /// Returns the rules for a namespace that has these sockets now; `None` without `strict`.
+    /// Returns the rules for a namespace, given its current sockets; `None` without `strict`.
     ///
     /// `expects_member` is false if the member of this configuration runs in another namespace, or
     /// on no machine.
@@ -99,8 +99,8 @@ impl Confinement {
         })
     }
 
-    /// Returns a gossip port that a named user has opened on another port number than the
-    /// configured one, where the rules do not apply.
+    /// Returns a named user's gossip socket that is not on the configured port. The rules do not
+    /// cover such a socket.
     pub(crate) fn other_port(&self, config: &Config) -> Option<SocketAddr> {
         let all = outside_overlays(&Sockets::list_all(), config);
         // Skip hushwire's own port too: it may belong to the same user, and also have both TCP and
@@ -151,7 +151,7 @@ impl Confinement {
     }
 }
 
-/// Returns what `strict` means in hushwire's own network namespace.
+/// Returns the effective `strict` setting for hushwire's own network namespace.
 pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
     match config.strict {
         Strict::Off => Strict::Off,
@@ -161,7 +161,7 @@ pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
     }
 }
 
-/// Returns the rules for the namespace of this process, by its sockets at this moment.
+/// Returns the rules for this process's namespace, based on its current sockets.
 pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
     // Ignore a failure to list the sockets; the running parent warns of it.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-/// A character, and the bytes that stand for it in the original text.
+/// A character, and its byte range in the original text.
 type Char = (char, Range<usize>);
 
 /// A word without its quotes.
