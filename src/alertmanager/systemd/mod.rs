@@ -1,6 +1,6 @@
 //! The systemd services that run an Alertmanager: their commands, files and processes.
 //!
-//! The operator's files are only read. A unit changes through its [`record`] alone.
+//! The operator's files are only read. hushwire changes a unit only through its [`record`].
 
 pub(crate) mod record;
 pub(crate) mod settings;
@@ -173,8 +173,8 @@ impl Service {
         command.split('\0').map(str::to_owned).collect()
     }
 
-    /// Returns true if anything suggests that it runs an Alertmanager, perhaps through scripts that
-    /// are not scanned.
+    /// Returns true if anything suggests that the service runs an Alertmanager, perhaps through
+    /// scripts that we do not scan.
     pub(crate) fn may_run_alertmanager(&self) -> bool {
         let mentions = |text: &str| text.to_lowercase().contains("alertmanager");
         self.is_direct()
@@ -226,8 +226,8 @@ impl Service {
         words
     }
 
-    /// Returns the operator's files that decide its command: unit, drop-ins, environment files,
-    /// script and `@file`.
+    /// Returns the operator's files that determine the service's command: unit, drop-ins,
+    /// environment files, script and `@file`.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let units = self.0.values("FragmentPath").chain(self.get("DropInPaths").split_whitespace());
 
@@ -271,7 +271,7 @@ impl Service {
         lines
     }
 
-    /// Returns the first address flag that the operator has given it, and its line.
+    /// Returns the first address flag in the service's files, and the line that contains it.
     pub(crate) fn address_flag(&self) -> Option<(&'static str, Line)> {
         self.lines().into_iter().find_map(|line| Some((address_flag_in(&line.text)?, line)))
     }
@@ -328,7 +328,7 @@ impl Service {
         self.write_record(self.record_for(mode)?.as_deref())
     }
 
-    /// Returns the text of its record for a mode.
+    /// Returns the text of the service's record for a mode.
     pub(crate) fn record_for(&self, mode: Option<Mode<'_>>) -> io::Result<Option<String>> {
         let aliases =
             self.get("Names").split(' ').filter(|name| *name != self.name()).map(str::to_owned);
@@ -347,7 +347,7 @@ impl Service {
         }
     }
 
-    /// Restarts it, also after it has hit its start limit.
+    /// Restarts the service, even if it has hit systemd's start limit.
     pub(crate) fn restart(&self) -> io::Result<()> {
         // This fails for a unit that is not loaded, which has no failure to reset.
         let _ = systemctl(&["reset-failed", "--", self.name()]);
@@ -393,7 +393,7 @@ fn candidate_units() -> BTreeSet<String> {
     names
 }
 
-/// Returns the text of a regular file; `None` for any other, and if it cannot be read.
+/// Returns the text of a regular file; `None` for any other file type, or on a read error.
 fn read_text(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;

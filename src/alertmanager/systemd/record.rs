@@ -45,7 +45,7 @@ pub(crate) enum Mode<'a> {
 }
 
 impl Mode<'_> {
-    /// Returns the launch mode that results; `None` if that depends on the unit's flags.
+    /// Returns the resulting launch mode; `None` if that depends on the unit's flags.
     pub(crate) fn launch_mode(self) -> Option<LaunchMode> {
         match self {
             Self::Overlay { migration, .. } => Some(LaunchMode::for_step(migration)),
@@ -124,7 +124,7 @@ pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
 
 /// Writes a record, and the scripts that act on it.
 pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
-    // The record comes last, because the scripts change no unit without it.
+    // Write the record last, because the scripts do not affect a unit until it has a record.
     install(&[
         (Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755),
         (Path::new(GENERATOR), GENERATOR_SCRIPT, 0o755),

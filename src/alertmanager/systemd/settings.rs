@@ -1,6 +1,6 @@
 //! The `Name=value` lines of a systemd unit, from its files or from `systemctl show`.
 //!
-//! Sections are ignored, and nothing is expanded. `generator.sh` has a reader of its own, since it
+//! Sections are ignored, and nothing is expanded. `generator.sh` has its own parser, since it
 //! runs without the binary.
 
 use crate::alertmanager::words;
@@ -42,7 +42,7 @@ impl Settings {
     }
 }
 
-/// Returns true if a line without indentation is a comment.
+/// Returns true if a trimmed line is a comment.
 pub(super) fn is_comment(line: &str) -> bool {
     line.starts_with(['#', ';'])
 }
