@@ -47,7 +47,8 @@ pub fn interface_state(tun: &Tun) -> io::Result<Option<InterfaceState>> {
     }
 }
 
-/// Returns the error that a start would get if another program has an interface of this name.
+/// Returns the error with which hushwire would fail to start, if another program has an interface
+/// of this name.
 pub fn name_conflict(interface: &str) -> Option<Error> {
     let kernel = Netlink::route().ok()?;
     let present = Interface::read(&kernel, interface).ok()?;

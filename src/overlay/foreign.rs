@@ -60,7 +60,7 @@ pub fn is_hushwires(interface: &str, interface_group: u32) -> bool {
 
 /// Returns an interface address that overlaps a subnet, and the name of that interface.
 ///
-/// `overlay` has the names of the overlay interface, which is ignored.
+/// `overlay` lists the names of overlay interfaces, whose addresses are ignored.
 pub fn owner(network: &IpNet, overlay: &[String]) -> Option<(IpNet, String)> {
     let kernel = Netlink::route().ok()?;
     let overlaps = |address: &IpNet| {
@@ -86,7 +86,7 @@ pub fn have_network(overlay: &[String]) -> bool {
     running.any(|(link, _)| !is_overlay_group(link.group, overlay))
 }
 
-/// Returns true if an address has a specific route, other than the overlay or a default route.
+/// Returns true if an address has a route that is neither a default route nor through the overlay.
 pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
     let find = || {
         let kernel = Netlink::route()?;
@@ -118,7 +118,7 @@ pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {
         let route = route_to(&kernel, address, 0).ok()?;
-        // Packets to an address of the machine itself do not leave.
+        // Packets to a local address never leave the machine.
         if route.get(offset_of!(RtMsg, kind)) == Some(&libc::RTN_LOCAL) {
             return None;
         }

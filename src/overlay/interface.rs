@@ -94,7 +94,7 @@ impl<'k> Interface<'k> {
         })
     }
 
-    /// Returns true if one of these methods has changed the interface.
+    /// Returns true if a method of this value has changed the interface in the kernel.
     pub fn has_changed(&self) -> bool {
         self.has_changed.get()
     }
@@ -219,7 +219,8 @@ impl<'k> Interface<'k> {
         for new in declared.iter().filter(|new| !self.addresses.contains(new)) {
             add(new.net, &|| self.add_address(new))?;
         }
-        // In reverse order: deleting a primary address also deletes the later ones in its subnet.
+        // Delete in reverse order, because deleting a primary address also deletes the secondary
+        // addresses in its subnet.
         let old = self.addresses.iter().rev().filter(|address| !declared.contains(address));
         let old: Vec<_> = old.collect();
         for old in &old {
@@ -329,8 +330,8 @@ impl<'k> Interface<'k> {
         self.change(&message(libc::RTM_SETLINK, 0, &[&header, attribute]))
     }
 
-    /// Returns the routes of a table through the interface, but not those that the kernel adds for
-    /// its addresses.
+    /// Returns a table's routes through the interface. Omits the routes that the kernel adds for
+    /// the interface's addresses.
     fn routes(&self, table: u32) -> io::Result<BTreeSet<Route>> {
         let header = [0, 0, 0, 0, 0, 0, 0, libc::RTN_UNICAST, 0, 0, 0, 0];
         let egress = attribute(libc::RTA_OIF, &self.index);
@@ -424,8 +425,8 @@ fn route(network: &IpNet, table: u32) -> Route {
     Route { header, table, network: octets(network.network()), metric, nexthop: None }
 }
 
-/// Returns the addresses of one interface, or of all with index 0, each with the index of its
-/// interface.
+/// Returns the addresses of an interface, each with its interface index. Index 0 selects all
+/// interfaces.
 fn addresses(kernel: &Netlink, index: [u8; 4]) -> io::Result<Vec<([u8; 4], Address)>> {
     let list = message(libc::RTM_GETADDR, libc::NLM_F_DUMP, &[&[0; 4], &index]);
     let read = |address: &Vec<u8>| {

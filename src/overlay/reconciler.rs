@@ -1,5 +1,5 @@
-//! Keeps an overlay as declared: compares the current state with it, and changes only the
-//! difference.
+//! Keeps an overlay as declared: compares the current state with the declared state, and changes
+//! only the difference.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -63,7 +63,7 @@ impl Reconciler {
         }
     }
 
-    /// Declares another state. The name of the interface must stay the same.
+    /// Replaces the declared state. The name of the interface must stay the same.
     pub fn declare(&mut self, overlay: Overlay, place: NetnsTarget) {
         if (Overlay { mtu: self.overlay.mtu, ..overlay.clone() }) != self.overlay
             || self.place != place
@@ -97,13 +97,13 @@ impl Reconciler {
         self.extra_routes = routes;
     }
 
-    /// Declares another MTU.
+    /// Changes the declared MTU.
     pub fn set_mtu(&mut self, mtu: u16) {
         self.is_settled = false;
         self.overlay.mtu = mtu;
     }
 
-    /// Declares another namespace, in which the interface is recreated.
+    /// Changes the declared namespace. The interface is recreated there.
     pub fn set_place(&mut self, place: NetnsTarget) {
         self.discard_tun();
         self.place = place;
@@ -137,8 +137,8 @@ impl Reconciler {
         remove_firewall(&self.overlay.interface, &self.place);
     }
 
-    /// Deletes the routing rules and IPsec policies of the interface, which outlive it. Errors are
-    /// ignored: without the interface, they do nothing.
+    /// Deletes the routing rules and IPsec policies that would outlive the interface. Errors are
+    /// ignored, because leftover rules have no effect without the interface.
     pub fn remove_rules(&self) {
         let interface = Some(self.overlay.interface.as_str());
         let _ = self.in_its_namespace(|| policy_rules::remove(&Netlink::route()?, interface));
@@ -150,7 +150,7 @@ impl Reconciler {
         &self.corrected
     }
 
-    /// Returns true if the last [`Reconciler::apply`] reached what is declared now.
+    /// Returns true if the last [`Reconciler::apply`] reached the current declared state.
     pub(crate) fn is_settled(&self) -> bool {
         let is_settled_there = self.place == NetnsTarget::Own || self.firewall.is_settled();
         self.is_settled && self.own_firewall.is_settled() && is_settled_there
@@ -199,7 +199,8 @@ impl Reconciler {
         Ok(State::Up)
     }
 
-    /// Returns the namespace in which the interface belongs now, or the state if there is none.
+    /// Returns the namespace in which the interface belongs now, or the overlay's state if there is
+    /// no such namespace.
     fn find_namespace(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
         let own = open_namespace(Path::new(namespace::OWN))?;
         let there = match self.place.clone() {
@@ -308,8 +309,8 @@ impl Reconciler {
     fn is_in(&self, namespace: &Namespace) -> bool {
         match self.tun.as_ref().map(Tun::namespace) {
             Some(Ok(present)) => Namespace::from(present).is(namespace),
-            // Linux before 5.2 cannot return a TUN's namespace (EINVAL), so assume that it is the
-            // right one.
+            // Linux before 5.2 cannot return a TUN's namespace (EINVAL), so assume that the
+            // namespace is correct.
             Some(Err(error)) => error.raw_os_error() == Some(libc::EINVAL),
             None => false,
         }

@@ -1,4 +1,5 @@
-//! The firewall rules for packets through the interface: what `[filter]` allows, and replies to it.
+//! The firewall rules for packets through the interface. They accept the traffic that `[filter]`
+//! allows, and its replies.
 //!
 //! `allowed_ips` can also contain a subnet behind a machine. Its hosts may reply but never
 //! initiate, so that none of them can join the cluster. Gossip passes only between overlay
@@ -67,8 +68,8 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
         add_subnet_chains(table, overlay);
     }
 
-    // `gossip`: accepts all that `[filter]` allows through the tunnel, not only gossip. The caller
-    // drops the rest.
+    // `gossip`: accepts all traffic that `[filter]` allows through the tunnel, not only gossip. The
+    // caller drops the rest.
     let check_subnets = |table: &mut Table| {
         table.rules_for(SADDR, overlay.networks.iter().copied(), jump("host"));
         table.rules_to(overlay.networks.iter().copied(), jump("to_host"));
@@ -76,7 +77,7 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
     add_chain(table, overlay, "gossip", check_subnets, |table, rules| allow(table, rules, overlay));
 }
 
-/// Adds the chains that let the hosts in a subnet behind a machine only reply.
+/// Adds the chains that allow only replies from the hosts in a subnet behind a machine.
 fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     let mut overlay_addresses: Vec<_> = overlay.routes.iter().copied().filter(is_single).collect();
     overlay_addresses.extend(own_addresses(overlay));
@@ -190,7 +191,7 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
     allow_errors(table);
 }
 
-/// Accepts replies to what these rules allow, and drops all other packets.
+/// Accepts replies to the traffic that these rules allow, and drops all other packets.
 fn allow_replies(table: &mut Table, rules: Option<&[Rule]>) {
     let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&EVERYTHING);
     for rule in rules {

@@ -196,8 +196,8 @@ impl Builder<'_> {
         }
         table.rule(&[], DROP);
 
-        // `home`: accepts a packet whose source address belongs to the outgoing interface. This
-        // keeps a local subnet usable that overlaps the overlay.
+        // `home`: accepts a packet whose source address belongs to the outgoing interface. A local
+        // subnet that overlaps the overlay thus stays usable.
         table.chain("home", None);
         if has_fib {
             table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
@@ -221,9 +221,9 @@ impl Builder<'_> {
         table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
 
-        // `deliver`: the input hook. From the tunnel, it lets in only what `gossip` accepts. For
-        // other interfaces it repeats `enter`, because source routing and NAT can change the
-        // destination after `arrive`.
+        // `deliver`: the input hook. From the tunnel, it accepts only the packets that `gossip`
+        // accepts. For other interfaces it repeats `enter`, because source routing and NAT can
+        // change the destination after `arrive`.
         table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
         table.rule(&[is_not(IIFGROUP, group)], ACCEPT);

@@ -1,5 +1,5 @@
 //! The firewall rules that let Alertmanager start quickly while hushwire is not running. Without
-//! them, its join would wait 10 s for the connection to each peer.
+//! them, Alertmanager's join would wait 10 s for the connection to each peer.
 //!
 //! A running worker resets the unanswered connections of a join itself. If the interface is
 //! missing, the table resets them at once. If the interface exists but no process reads it, the
@@ -31,7 +31,8 @@ use super::nftables::{
 use super::probe::{UDP_HEADER_LEN, encode};
 
 /// How long a starting member's SYNs pass before the table resets them, so that peers that boot
-/// together can come up. It ends just before 3 s, when every Linux retransmits a SYN.
+/// together can come up. The period ends just before 3 s, when every Linux version retransmits a
+/// SYN.
 const GRACE_PERIOD: Duration = Duration::from_millis(2900);
 /// How long after a signal the table treats the member as starting.
 const START_TIMEOUT: Duration = Duration::from_secs(7);
@@ -93,9 +94,9 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.rule(&rule, DROP);
     }
 
-    // `no_tunnel`: resets a connection to a peer that is not routed through the interface.
-    // A connection from our overlay address is spared: it was opened while the interface existed,
-    // and recovers by retransmission once the interface is back. Any other connection has a source
+    // `no_tunnel`: resets a connection to a peer that is not routed through the interface. A
+    // connection from our overlay address is exempt: it was opened while the interface existed, and
+    // recovers by retransmission once the interface is back. Any other connection has a source
     // address that the peer will never accept.
     table.chain("no_tunnel", None);
     table.rules_for(SADDR, egress.ours.iter().copied(), ACCEPT);

@@ -4,10 +4,10 @@
 //! allowed traffic passes through the interface. The table also protects while the interface is
 //! missing or hushwire is not running.
 //!
-//! Another interface can have such an address too, through a misconfiguration or a network that was
-//! added later. On that interface the rules block only the gossip ports, so that the machine stays
-//! reachable. A neighbour cannot exploit this: the rules check which interface owns the address,
-//! whatever the packet claims.
+//! Another interface can have an overlay address too, through a misconfiguration or a network that
+//! was added later. On that interface the rules block only the gossip ports, so that the machine
+//! stays reachable. A neighbour cannot exploit this: the rules check which interface owns the
+//! address, whatever the packet claims.
 //!
 //! Operators save the entire ruleset with `nft list ruleset`, and restore it later. So `nft` must
 //! be able to load the table, and a restored table, which may be stale, is replaced at once.
@@ -75,7 +75,7 @@ impl Firewall {
     }
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another
-    /// program had changed it.
+    /// program had changed the table.
     ///
     /// `present` returns the interface's current addresses. A former overlay address stays
     /// protected for as long as the interface has it.
@@ -101,7 +101,7 @@ impl Firewall {
                 self.generation = None;
                 return Ok(false);
             }
-            // A listing error counts as "not intact", because that is how a deleted table shows.
+            // A listing error counts as "not intact", because listing a deleted table fails.
             listing => was_installed && listing.ok() == self.installed,
         };
 
@@ -115,8 +115,8 @@ impl Firewall {
             })?;
         }
 
-        // Delete stale tables last, so that no packet can leave unencrypted in between. After an
-        // error, the next call retries.
+        // Delete stale tables last, so that no packet can leave unencrypted before our table is
+        // installed. After an error, the next call retries.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
@@ -251,7 +251,7 @@ pub fn table_name(interface: &str) -> String {
     format!("{PREFIX}{}", interface.replace('=', "/e").replace('+', "/p"))
 }
 
-/// Returns the interface of a table.
+/// Returns the name of the interface that a table belongs to.
 pub fn interface_of(table: &str) -> String {
     let name = table.strip_prefix(PREFIX).or_else(|| table.strip_prefix(OLD_PREFIX));
     name.unwrap_or_default().replace("/e", "=").replace("/p", "+")

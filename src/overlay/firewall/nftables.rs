@@ -69,7 +69,8 @@ pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
 pub const IIF: Field = ("meta", &[libc::NFT_META_IIF]);
 pub const OIFGROUP: Field = ("meta", &[libc::NFT_META_OIFGROUP]);
 pub const OIF: Field = ("meta", &[libc::NFT_META_OIF]);
-/// The index of the loopback interface in every namespace, as [`IIF`] and [`OIF`] have it.
+/// The index of the loopback interface in every namespace, in the byte order of [`IIF`] and
+/// [`OIF`].
 pub const LOOPBACK: &[u8] = &1u32.to_ne_bytes();
 /// The owner of the sending socket.
 pub const SKUID: Field = ("meta", &[libc::NFT_META_SKUID]);
@@ -104,17 +105,17 @@ pub(super) const CONTINUE: Verdict<'_> = (libc::NFT_CONTINUE, None);
 /// Returns to the calling chain, and continues after its jump.
 pub const RETURN: Verdict<'_> = (libc::NFT_RETURN, None);
 
-/// Returns the verdict that continues in another chain and returns after its end.
+/// Returns the `jump` verdict: evaluate another chain, then continue in the current chain.
 pub fn jump(chain: &str) -> Verdict<'_> {
     (libc::NFT_JUMP, Some(chain))
 }
 
-/// Returns the verdict that continues in another chain without returning to the current one.
+/// Returns the `goto` verdict: evaluate another chain, and do not return to the current chain.
 pub fn goto(chain: &str) -> Verdict<'_> {
     (libc::NFT_GOTO, Some(chain))
 }
 
-/// The messages that fill a table.
+/// A table under construction: the netlink messages that add its chains, rules and sets.
 pub struct Table {
     name: Vec<u8>,
     /// The chain that receives the next rule.
@@ -133,7 +134,8 @@ impl Table {
         self.add(libc::NFT_MSG_NEWOBJ, &[&text(name), &number(COUNTER), &list(&[&[0; 8]])]);
     }
 
-    /// Adds a chain for the next rules. Without a hook, packets reach it only by a jump.
+    /// Adds a chain, to which the following rules belong. Without a hook, packets reach the chain
+    /// only by a jump.
     pub fn chain(&mut self, name: &str, hook: Option<i32>) {
         if let Some(hook) = hook {
             return self.base_chain(name, hook, PRIORITY);
@@ -142,7 +144,7 @@ impl Table {
         self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name)]);
     }
 
-    /// Adds a chain for the next rules, at a hook.
+    /// Adds a chain at a netfilter hook. The following rules belong to this chain.
     pub(super) fn base_chain(&mut self, name: &str, hook: i32, priority: i32) {
         self.chain = text(name);
         let hook = list(&[&number(hook), &number(priority)]);
@@ -150,7 +152,7 @@ impl Table {
         self.add(libc::NFT_MSG_NEWCHAIN, &[&[], &text(name), &hook, &policy, &[], b"filter\0"]);
     }
 
-    /// Adds a rule: `verdict` for a packet that all expressions match.
+    /// Adds a rule that applies `verdict` to packets that match all expressions.
     pub fn rule(&mut self, expressions: &[Vec<u8>], (code, target): Verdict<'_>) {
         let verdict = list(&[&number(code), &target.map(text).unwrap_or_default()]);
         let verdict =
@@ -319,7 +321,7 @@ pub fn is(field: Field, value: &[u8]) -> Vec<u8> {
     [load(field), cmp(libc::NFT_CMP_EQ, value)].concat()
 }
 
-/// Returns the expressions that match a packet if the field has another value.
+/// Returns the expressions that match a packet unless the field has this value.
 pub fn is_not(field: Field, value: &[u8]) -> Vec<u8> {
     [load(field), cmp(libc::NFT_CMP_NEQ, value)].concat()
 }
@@ -388,8 +390,7 @@ pub fn is_remembered(set: &str, is_ipv6: bool, address: Address, ports: [Field; 
     [load_flow(is_ipv6, address, ports), lookup].concat()
 }
 
-/// Returns the expressions that keep a packet's destination port in a set for this long, from now
-/// on.
+/// Returns the expressions that add a packet's destination port to a set, or restart its timeout.
 pub(super) fn remember_port(set: &str, timeout: Duration) -> Vec<u8> {
     let update = number(libc::NFT_DYNSET_OP_UPDATE);
     let timeout = (timeout.as_millis() as u64).to_be_bytes();
@@ -466,7 +467,7 @@ fn list(values: &[&[u8]]) -> Vec<u8> {
     numbered.flat_map(|(kind, value)| attribute(kind, value)).collect()
 }
 
-/// Returns a number in the byte order of nftables.
+/// Encodes a number in big-endian byte order, as nftables expects.
 fn number(value: i32) -> [u8; 4] {
     value.to_be_bytes()
 }

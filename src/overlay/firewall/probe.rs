@@ -1,8 +1,8 @@
 //! Lets an unprivileged process check whether a firewall table currently protects an address in its
 //! network namespace.
 //!
-//! The process sends itself a datagram that names the address. The table drops it, and the kernel
-//! reports that to the sender. Nothing leaves the machine. A launcher may probe the table of
+//! The process sends itself a datagram that names the address. The table drops the datagram, and
+//! the send call fails with `EPERM`. Nothing leaves the machine. A launcher may probe the table of
 //! another version, so the datagram's format must never change.
 //!
 //! ```text
@@ -21,8 +21,8 @@ pub(super) const UDP_HEADER_LEN: usize = 8;
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
 
-    // `probe`: an output hook that drops the datagram of `protects` if it names a protected
-    // address.
+    // `probe`: an output hook that drops the datagram that `protects` sends, if it names a
+    // protected address.
     table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
     if !addresses.is_empty() {
         let is_probe = [

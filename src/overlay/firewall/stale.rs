@@ -22,7 +22,7 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
         let is_stale = is_old(table) || blocks_overlay(kernel, table, overlay)?;
-        // Spare the table of another running hushwire, which would only reinstall it each time.
+        // Keep the table of another running hushwire, which would only reinstall it.
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
             // Deleting can fail for a moment: an `nft` process that restores a table of version 0.2
             // owns that table until it exits.

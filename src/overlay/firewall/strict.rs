@@ -3,8 +3,8 @@
 //!
 //! A notification receiver can listen on any TCP port, including the gossip port. So a connection
 //! is refused only if its first bytes are gossip, or if Alertmanager is seen to listen on the port.
-//! UDP needs no such care, because no receiver uses it. A packet without an owning user, as from a
-//! closed socket, counts as Alertmanager's.
+//! UDP needs no such check, because no notification receiver uses UDP. A packet without an owning
+//! user, as from a closed socket, counts as Alertmanager's.
 //!
 //! The rules apply only to the gossip port, because Loki, Mimir, Consul and Grafana begin their
 //! streams with the same bytes.
@@ -41,13 +41,13 @@ use crate::sys::netlink::Netlink;
 pub(super) const OUTGOING: &str = "strict_out";
 const SPARED: &str = "spared";
 
-/// How a memberlist message begins: its type, then a MessagePack map with its first key.
+/// The first bytes of a memberlist message: its type, then a MessagePack map with its first key.
 ///
 /// The first signature is a compressed message, which Alertmanager always sends. The second is an
 /// uncompressed update, which it also accepts. Neither is valid UTF-8, so no text can match. A
 /// cluster label does not hide the signature, because it travels in an earlier segment.
 const MEMBERLIST: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
-/// How the handshake of a TLS server begins.
+/// The first bytes of a TLS server's handshake.
 const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
 
 /// The users to whom `strict` applies.
@@ -155,7 +155,8 @@ impl Confined {
             }
         }
 
-        // `refuse`: counts any other packet, and resets its connection or drops it.
+        // `refuse`: counts a packet that `spared` does not accept, and resets its connection or
+        // drops it.
         table.chain("refuse", None);
         table.rule(&[], jump(SPARED));
         table.rule(&[counter(STRAY)], CONTINUE);

@@ -120,14 +120,14 @@ pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     }
 }
 
-/// Deletes all firewall tables of hushwire, in this namespace and in that of the interface. Returns
-/// their names.
+/// Deletes all firewall tables of hushwire, in this namespace and in the interface's namespace.
+/// Returns their names.
 ///
 /// `is_running` returns true if a hushwire is running for an interface.
 ///
 /// # Errors
-/// Fails if a table belongs to a running hushwire, or that namespace cannot be entered; the others
-/// are still deleted.
+/// Fails if a table belongs to a running hushwire, or the interface's namespace cannot be entered;
+/// the other tables are still deleted.
 pub fn remove_firewalls(
     there: Option<Namespace>,
     is_running: impl Fn(&str) -> bool + Sync,

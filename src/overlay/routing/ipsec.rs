@@ -113,8 +113,8 @@ pub fn remove(interface: &str) -> io::Result<()> {
     replace(group(interface), Vec::new())
 }
 
-/// Returns a socket that gets a message for each change of a policy; `None` on a machine without
-/// IPsec.
+/// Returns a socket that receives a notification for each policy change; `None` on a machine
+/// without IPsec.
 pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
     is_xfrm_loaded().then(netlink::changed_ipsec_policies)
 }

@@ -2,7 +2,8 @@
 //!
 //! A VPN adds rules ahead of the main routing table, and its routes can cover overlay addresses. So
 //! the host routes to overlay addresses are also in a dedicated table, which the kernel consults
-//! first. It has no other routes, so packets to all other addresses fall through to the next rule.
+//! first. That table has no other routes, so packets to all other addresses fall through to the
+//! next rule.
 //!
 //! ```text
 //! 0:      from all lookup local
@@ -81,7 +82,7 @@ fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
     }
 }
 
-/// Puts the rule for an interface ahead of those of all other programs.
+/// Puts the rule for an interface ahead of the rules of all other programs.
 ///
 /// Returns true if this changed anything, and `None` if the kernel lacks policy routing or this
 /// address family.
