@@ -55,7 +55,7 @@ pub(crate) struct Api {
 /// The labels of an alert.
 pub(crate) type Labels = BTreeMap<String, String>;
 
-/// The samples of a scrape: each metric's name with its labels as they are written, and the value.
+/// The samples of a scrape: each metric's name with its unparsed labels, and the value.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Metrics(Vec<(String, f64)>);
 
@@ -116,14 +116,14 @@ impl Api {
         &self.cluster.status
     }
 
-    /// Returns the members of its cluster, including itself.
+    /// Returns the members of Alertmanager's cluster, including itself.
     pub(crate) fn members(&self) -> Alive {
         let member =
             |peer: &Member| Some((peer.address.parse().ok()?, peer.name.clone().into_bytes()));
         self.cluster.peers.iter().filter_map(member).collect()
     }
 
-    /// Returns the gossip address that it advertises to the other members.
+    /// Returns the gossip address that Alertmanager advertises to the other members.
     pub(crate) fn advertised(&self) -> Option<SocketAddr> {
         let Cluster { name, peers, .. } = &self.cluster;
         peers.iter().find(|member| member.name == *name)?.address.parse().ok()
@@ -135,19 +135,19 @@ impl Api {
         Some((numbers.next()??, numbers.next()??))
     }
 
-    /// Requests its metrics.
+    /// Requests Alertmanager's metrics.
     pub(crate) fn metrics(&self) -> io::Result<Metrics> {
         self.fetch("/metrics", &METRICS)
     }
 
-    /// Requests the labels of its firing alerts.
+    /// Requests the labels of the firing alerts.
     pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
         let alerts = self.fetch("/api/v2/alerts", &ALERTS)?;
         Ok(alerts.into_iter().map(|alert| alert.labels).collect())
     }
 
-    /// Requests its flags, for a caller that cannot see its process. Returns `None` if it does not
-    /// serve them, or has some in an `@file`.
+    /// Requests Alertmanager's flags, for a caller that cannot see the process. Returns `None` if
+    /// the API does not serve the command line, or the command line includes an `@file`.
     pub(crate) fn flags(&self) -> Option<Flags> {
         let line = self.fetch("/debug/pprof/cmdline", &COMMAND_LINE).ok()?;
         let (_, arguments) = line.split_once('\0').filter(|_| !line.contains("\0@"))?;
@@ -171,7 +171,7 @@ impl Api {
 }
 
 impl Metrics {
-    /// Returns the samples of a metric: the labels as they are written, and the value.
+    /// Returns the samples of a metric: the unparsed labels, and the value.
     pub(crate) fn samples<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         self.0.iter().filter_map(move |(series, value)| {
             let labels = series.strip_prefix(name)?;

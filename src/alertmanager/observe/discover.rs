@@ -22,7 +22,7 @@ use crate::sys::impersonate::{Ids, Surroundings};
 use crate::sys::namespace::Namespace;
 use crate::sys::parallel;
 
-/// The time for reading a process's `@file` arguments.
+/// The timeout for reading a process's `@file` arguments.
 const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it
@@ -33,7 +33,7 @@ pub(crate) const REASON_VARIABLE: &str = "HUSHWIRE_EXEC_REASON";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has not passed the
 /// launcher's flags on to Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
-/// The variable that tells `doctor` why a step of a migration was not taken, and in a second line
+/// The variable that tells `doctor` why the launcher refused a migration step. Its second line is
 /// the fix.
 pub(crate) const REFUSAL_VARIABLE: &str = "HUSHWIRE_EXEC_REFUSAL";
 
@@ -60,7 +60,7 @@ impl Process {
         self.name().ends_with("alertmanager") || self.launch_mode().is_some()
     }
 
-    /// Returns the file name of its binary.
+    /// Returns the file name of the process's binary.
     pub(crate) fn name(&self) -> String {
         let binary = self.words("cmdline").into_iter().next().unwrap_or_default();
         let name = Path::new(&binary).file_name().unwrap_or_default();
@@ -73,7 +73,7 @@ impl Process {
         self.is_alertmanager() || has_flag && self.name() != "hushwire"
     }
 
-    /// Returns the system service that it belongs to.
+    /// Returns the systemd service that the process belongs to.
     pub(crate) fn unit(&self) -> Option<String> {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let mut paths =
@@ -83,7 +83,7 @@ impl Process {
         Some(unit.to_owned())
     }
 
-    /// Returns the runtime (`docker` or `podman`) and the id of its container.
+    /// Returns the runtime (`docker` or `podman`) and the ID of the process's container.
     pub(crate) fn container(&self) -> Option<(&'static str, String)> {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let id = groups.split(|c: char| !c.is_ascii_hexdigit()).find(|part| part.len() == 64)?;
@@ -103,7 +103,7 @@ impl Process {
         self.other_container().is_some() && self.launch_mode().is_none()
     }
 
-    /// Returns the process that runs Alertmanager's binary: this one, or one that it has started.
+    /// Returns the process that runs Alertmanager's binary: this process, or a descendant.
     pub(crate) fn find_alertmanager(self) -> Option<Self> {
         if command::is_binary(&self.binary().ok()?) {
             return Some(self);
@@ -121,7 +121,7 @@ impl Process {
         Some(Self { pid: *self.ids("PPid:").first()? })
     }
 
-    /// Names this Alertmanager for a message.
+    /// Returns a phrase that identifies this Alertmanager in a message.
     pub(crate) fn describe(&self) -> String {
         match (self.other_container(), self.unit()) {
             (Some((_, id)), _) => format!("the Alertmanager in container {id:.12}"),
@@ -183,7 +183,7 @@ impl Process {
         }
     }
 
-    /// Returns the time since it started.
+    /// Returns the time since the process started.
     pub(crate) fn age(&self) -> Option<Duration> {
         // The start time is field 22 of proc_pid_stat(5), in hundredths of a second since boot.
         // Count from the parenthesis that ends field 2, the name, which may contain spaces.
@@ -198,7 +198,8 @@ impl Process {
         self.words("cmdline")
     }
 
-    /// Returns the process's arguments. An `@file` on a dead file server is left out.
+    /// Returns the process's arguments. If reading the `@file` arguments times out, as on a hung
+    /// file server, they are omitted.
     pub(crate) fn flags(&self) -> Flags {
         let arguments: Vec<_> = self.words("cmdline").into_iter().skip(1).collect();
         let is_file = |word: &OsString| word.as_bytes().starts_with(b"@");
@@ -212,7 +213,7 @@ impl Process {
             .unwrap_or_else(|| Flags::parse(&inline))
     }
 
-    /// Returns how the launcher has started it; `None` without the launcher.
+    /// Returns how the launcher has started the process; `None` without the launcher.
     pub(crate) fn launch_mode(&self) -> Option<LaunchMode> {
         LaunchMode::parse(&self.variable(MODE_VARIABLE)?)
     }
@@ -227,7 +228,7 @@ impl Process {
         self.variable(ADVICE_VARIABLE).map(|advice| advice.replace(char::is_control, " "))
     }
 
-    /// Returns why the launcher has not taken the step of a migration, and the fix.
+    /// Returns why the launcher has refused a migration step, and the fix.
     pub(crate) fn refusal(&self) -> Option<(String, String)> {
         let text = self.variable(REFUSAL_VARIABLE)?;
         let (message, fix) = text.rsplit_once('\n')?;
@@ -257,7 +258,7 @@ impl Process {
         own.is_some() && own == other
     }
 
-    /// Runs `work` in its network namespace; `None` if that cannot be entered.
+    /// Runs `work` in the process's network namespace; `None` if it cannot be entered.
     pub(crate) fn in_its_netns<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
         if self.is_in_this_namespace() {
             return Some(work());
@@ -265,14 +266,14 @@ impl Process {
         Namespace::open(&self.path("ns/net")).ok()?.inside(work).ok()
     }
 
-    /// Returns the path of its binary, which an upgrade may have replaced since.
+    /// Returns the path of the process's binary, which an upgrade may have replaced since.
     fn binary(&self) -> io::Result<PathBuf> {
         let link = fs::read_link(self.path("exe"))?.into_os_string();
         let path = link.as_bytes().strip_suffix(b" (deleted)").unwrap_or(link.as_bytes());
         Ok(OsStr::from_bytes(path).into())
     }
 
-    /// Returns the numbers in a line of its status, such as `Uid:`.
+    /// Returns the numbers in a line of `/proc/PID/status`, such as `Uid:`.
     fn ids(&self, field: &str) -> Vec<u32> {
         let status = fs::read_to_string(self.path("status")).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();

@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags, open};
 use super::discover::Process;
 use crate::alertmanager::command;
 
-/// Debian's build has other default paths than Alertmanager's own.
+/// The default paths of Debian's build, which differ from upstream's.
 const DEBIAN_STORAGE: &str = "/var/lib/prometheus/alertmanager/";
 const DEBIAN_CONFIGURATION: &str = "/etc/prometheus/alertmanager.yml";
 
@@ -18,7 +18,7 @@ const DEBIAN_CONFIGURATION: &str = "/etc/prometheus/alertmanager.yml";
 #[derive(Clone)]
 pub(crate) struct MemberFiles {
     pub(crate) member: Process,
-    /// The process of `hushwire run`, if that has started the member.
+    /// The `hushwire run` process that has started the member, if any.
     pub(crate) supervisor: Option<Process>,
     pub(super) binary: PathBuf,
 }
@@ -28,12 +28,12 @@ impl MemberFiles {
         Self { member, supervisor: None, binary: member.path("exe") }
     }
 
-    /// Returns its `--storage.path`, as the member sees it.
+    /// Returns the `--storage.path`, as the member sees it.
     pub(crate) fn storage(&self) -> Option<PathBuf> {
         self.path_of("--storage.path", "data/", DEBIAN_STORAGE)
     }
 
-    /// Returns its `--config.file`, as the member sees it.
+    /// Returns the `--config.file`, as the member sees it.
     pub(crate) fn configuration(&self) -> Option<PathBuf> {
         self.path_of("--config.file", "alertmanager.yml", DEBIAN_CONFIGURATION)
     }
@@ -52,7 +52,7 @@ impl MemberFiles {
         })
     }
 
-    /// Returns the root of the mount that has a path: the fourth field in proc_pid_mountinfo(5).
+    /// Returns the root of the mount that contains a path: field 4 in proc_pid_mountinfo(5).
     fn mount_source(&self, path: &Path) -> Option<String> {
         let file = self.open(path)?;
         let details = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;

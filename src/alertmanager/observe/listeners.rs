@@ -1,4 +1,4 @@
-//! Finds the process that owns each listening socket, which takes a walk through all processes.
+//! Finds the process that owns each listening socket. This scans all processes.
 
 use std::collections::HashMap;
 use std::fs;
@@ -17,7 +17,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Returns true if the socket receives what is sent to this address.
+    /// Returns true if the socket receives traffic for this address.
     pub(crate) fn accepts(&self, address: SocketAddr) -> bool {
         sockets::accepts(self.address, address)
     }
@@ -46,7 +46,7 @@ pub(crate) fn all() -> Vec<Listener> {
     listeners
 }
 
-/// Returns the owner of each socket, by the target of its link in `/proc`.
+/// Returns the owner of each socket, keyed by the target of its link in `/proc`.
 fn owners() -> HashMap<String, Process> {
     let mut all = HashMap::new();
     for process in discover::processes() {

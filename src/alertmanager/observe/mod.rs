@@ -1,8 +1,8 @@
 //! Observes the Alertmanagers of this machine, and changes nothing.
 //!
 //! - [`observed`]: the combined view, from the modules below
-//! - [`discover`]: the running processes; [`run_process`]: those of `hushwire run`
-//! - [`sockets`]: the listening sockets; [`listeners`]: which process has which
+//! - [`discover`]: the running processes; [`run_process`]: the `hushwire run` processes
+//! - [`sockets`]: the listening sockets; [`listeners`]: the process that owns each socket
 //! - [`files`]: the storage and the configuration file of a process
 //! - [`api`]: a client of the HTTP API
 

@@ -103,7 +103,7 @@ impl Observed {
         self.flags.as_ref()?.duration(name)
     }
 
-    /// Returns the members that it lists, from its API or else from its gossip port.
+    /// Returns Alertmanager's member list, from its API or else from its gossip port.
     pub(crate) fn members(&self, label: &str) -> Result<Alive, Error> {
         match (&self.api, self.gossip) {
             (Ok(api), _) => Ok(api.members()),

@@ -1,7 +1,7 @@
 //! Finds a running `hushwire run` and its Alertmanager, so that other commands can check them.
 //!
-//! Root in a container lacks `CAP_SYS_PTRACE`. Of Alertmanager's process, it can therefore read
-//! only the command line and the status.
+//! Root in a container lacks `CAP_SYS_PTRACE`. It can therefore read only the command line and
+//! the status of Alertmanager's process.
 
 use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ impl RunProcess {
         Self::all_here().find(|run| run.config() == config || run.uses(config))
     }
 
-    /// Returns the engine and the id of a container in which a supervisor uses this host's file.
+    /// Returns the runtime and ID of a container whose supervisor uses this configuration file.
     pub(crate) fn container_with(config: &Path) -> Option<(&'static str, String)> {
         Self::all().filter(|run| run.uses(config)).find_map(|run| run.0.other_container())
     }
@@ -53,7 +53,7 @@ impl RunProcess {
         flags.find(|flags| flags.listens_on(gossip))
     }
 
-    /// Returns true if it has `--migrate=listen`, as in the first deploy of a live cluster.
+    /// Returns true if the supervisor has `--migrate=listen`, as in a live cluster's first deploy.
     pub(crate) fn is_first_deploy(self) -> bool {
         self.option("--migrate").is_some_and(|step| step == Migration::Listen.name())
     }
@@ -99,7 +99,7 @@ impl RunProcess {
         discover::processes().filter(|process| has_subcommand(*process, "run")).map(Self)
     }
 
-    /// Returns the path of its configuration file, as its command line has it.
+    /// Returns the configuration path from the supervisor's command line, or the default.
     fn config(self) -> PathBuf {
         self.option("--config").map_or(DEFAULT_PATH.into(), PathBuf::from)
     }

@@ -23,7 +23,7 @@ const UDP: Protocol = Protocol { name: "udp", number: libc::IPPROTO_UDP, listeni
 struct Protocol {
     name: &'static str,
     number: i32,
-    /// The state of its listening sockets.
+    /// The kernel's state number for a listening socket of this protocol.
     listening: u32,
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
     proc_table(&TCP).lines().filter_map(client).collect()
 }
 
-/// Returns the listening sockets of a protocol. Port 0 stands for all.
+/// Returns the listening sockets of a protocol. Port 0 matches all ports.
 fn dump(kernel: &Netlink, protocol: &Protocol, port: u16) -> io::Result<Vec<Socket>> {
     let mut sockets = Vec::new();
     for family in [libc::AF_INET, libc::AF_INET6] {
