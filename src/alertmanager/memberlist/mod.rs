@@ -52,7 +52,7 @@ impl Member {
     }
 }
 
-/// What was observed instead of a member's state.
+/// Why a request for a member's state has failed.
 #[derive(Debug)]
 pub(crate) enum Error {
     /// The connection could not be established.
