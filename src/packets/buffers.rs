@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::sys::tun;
 
-/// Size of the largest packet with its virtio header. Joined datagrams are not larger.
+/// Size of the largest packet with its virtio header. Coalesced datagrams fit into this size too.
 pub(super) const BUFFER_LEN: usize = tun::HEADROOM + (1 << 16);
 /// Maximum number of spare buffers, which is more than one TCP stream needs.
 ///
@@ -51,7 +51,7 @@ impl Buffers {
         }
     }
 
-    /// Frees the spare buffers but one if no packet had to wait for a while.
+    /// Frees all spare buffers but one if no packet has had to wait for [`IDLE_TIMEOUT`].
     pub(super) fn free_if_idle(&mut self, now: Instant) {
         if self.last_busy.take_if(|busy| now >= *busy + IDLE_TIMEOUT).is_some() {
             self.spare.truncate(1);

@@ -5,8 +5,8 @@
 //! few at a time. The order within a flow is kept.
 //!
 //! A TUN cannot apply backpressure, and a TCP stream fills any queue. So a stream whose packets
-//! wait for too long is told to slow down as a router would: by a congestion mark if it supports
-//! that, or by the loss of one segment.
+//! wait for too long gets a congestion signal, as from a router: an ECN mark if the stream supports
+//! ECN, or else the loss of one segment.
 //!
 //! Linux 7.3 can apply backpressure to the senders of a TUN (`IFF_BACKPRESSURE`), but only while
 //! the TUN's own queue is full. Gossip would wait in that queue too, behind thousands of large
@@ -24,8 +24,8 @@ use crate::net::offload::VnetHeader;
 const MAX_WAIT: Duration = Duration::from_millis(4);
 /// How many bytes a stream may have in the queue without being told to slow down.
 ///
-/// A stream with fewer has not caused the delay: there are many streams, or the packet loop had to
-/// wait for a CPU.
+/// A stream with fewer queued bytes has not caused the delay: there are many streams, or the packet
+/// loop had to wait for a CPU.
 const FAIR_SHARE: usize = 192 << 10;
 /// Minimum time between two congestion signals. More would not help, because a TCP stream slows
 /// down only once per round trip.
@@ -71,7 +71,7 @@ impl Bulk {
         offload.is_large() || waiting.any(|(_, packet)| packet.headers.may_share_flow(headers))
     }
 
-    /// Queues a packet. Returns it if the queue is full.
+    /// Queues a packet. Returns the packet as an error if the queue is full.
     pub(super) fn push(&mut self, now: Instant, packet: Packet) -> Result<(), Packet> {
         let bytes = self.bytes + packet.buffer.len();
         if bytes > MAX_BYTES || self.waiting.len() == MAX_PACKETS {

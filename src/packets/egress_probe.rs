@@ -17,7 +17,7 @@ use crate::tunnel::{Device, PublicKey};
 pub const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends a datagram to the gossip port of each member through this interface. The packet loop
-/// intercepts it.
+/// intercepts these datagrams.
 ///
 /// Also retransmits SYNs that the firewall of a peer has dropped.
 ///
@@ -57,7 +57,8 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
     device.begin_egress_probe(own.port(), own.is_ipv4(), &peers);
     for (peer, address) in members {
         let sent = socket.send_to(&[], address);
-        // A firewall causes EPERM, or no error at all. Any other error says nothing about it.
+        // A firewall causes EPERM, or no error at all. Any other error makes the probe
+        // inconclusive.
         if sent.is_err_and(|error| error.raw_os_error() != Some(libc::EPERM)) {
             device.cancel_egress_probe(peer);
         }
@@ -66,8 +67,8 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
 
 /// Opens a nonblocking socket that is bound to the interface.
 ///
-/// This fails if the interface is in another namespace, and before Linux 5.7, which requires a
-/// capability for it.
+/// This fails if the interface is in another namespace, and before Linux 5.7, where binding to an
+/// interface requires a capability.
 fn open(unspecified: IpAddr, interface: &str) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((unspecified, 0))?;
     socket.set_nonblocking(true)?;

@@ -1,8 +1,8 @@
-//! Lets the worker's main thread and the parent sleep while all is well.
+//! Lets the worker's main thread and the parent sleep while all peers are healthy.
 //!
 //! The packet loop wakes up for packets and keepalives anyway. On those occasions, it feeds the
 //! parent's watchdog, checks the health of the peers, and repeats the ingress probe. It wakes the
-//! main thread only if there is work for it.
+//! main thread only if that thread has work to do.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

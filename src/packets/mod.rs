@@ -87,7 +87,7 @@ pub enum Notice {
     TunGone,
 }
 
-/// The error after the packet loop has stopped.
+/// The error that a command returns if the packet loop has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the packet loop has stopped")]
 pub struct Ended;
@@ -148,7 +148,7 @@ impl Handle {
         self.with(|device, now| device.snapshot(now)).await
     }
 
-    /// Runs a last function on the device, and stops the loop. Later packets stay in the TUN and
+    /// Runs a final function on the device, and stops the loop. Later packets stay in the TUN and
     /// the sockets.
     pub(crate) async fn finish<T: Send + 'static>(
         &self,
@@ -212,7 +212,7 @@ impl Drop for Handle {
 /// Starts the loop on a thread of its own.
 ///
 /// # Errors
-/// Fails if no thread or descriptor is left.
+/// Fails if the thread or a file descriptor cannot be created.
 pub fn start(
     device: Device,
     udp: Option<Arc<Udp>>,
@@ -273,7 +273,7 @@ struct PacketLoop {
     tcp: Connections,
     bulk: Bulk,
     buffers: Buffers,
-    /// The buffer for datagrams.
+    /// The receive buffer for datagrams.
     received: Vec<u8>,
     is_stopped: bool,
 }
@@ -417,7 +417,7 @@ impl PacketLoop {
         self.buffers.recycle(buffer);
     }
 
-    /// Sends the datagrams of the device, and reports its events.
+    /// Sends the datagrams that the device has queued, and reports its events.
     ///
     /// A datagram is dropped if the socket's buffer is full, as on a full link. Waiting would delay
     /// all other peers.
@@ -453,7 +453,7 @@ impl PacketLoop {
     // From the peers to Alertmanager.
 
     /// Receives datagrams from a socket, makes the device open them, and writes the packets.
-    /// `is_only_event` says that there was no other work.
+    /// `is_only_event` is true if no other event source is ready.
     fn receive(&mut self, now: Instant, socket: usize, is_only_event: bool) {
         let mut bytes = 0;
         while bytes < RECEIVE_BUDGET {
@@ -487,7 +487,7 @@ impl PacketLoop {
         self.write(now);
     }
 
-    /// Writes the packets of the device to the TUN.
+    /// Writes the packets that the device has queued to the TUN.
     fn write(&mut self, now: Instant) {
         let mut failed = 0;
         let mut resets = Vec::new();

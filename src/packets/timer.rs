@@ -74,7 +74,7 @@ impl Timer {
             return;
         }
         // A value of zero disarms the timerfd, so a deadline in the past becomes 1 ns. A deadline
-        // that is too far away for the kernel is treated as none.
+        // that is too far away for the kernel also disarms the timerfd.
         let zero = Timespec::default();
         let left =
             until.map(|until| until.saturating_duration_since(now).max(Duration::from_nanos(1)));

@@ -1,7 +1,7 @@
-//! The packet loop's TCP connections. It reads and writes them itself, so a standby never wakes the
-//! main thread.
+//! The packet loop's TCP connections. The loop reads and writes them itself, so a standby
+//! connection never wakes the main thread.
 //!
-//! transport.rs hands them over, and tunnel/path.rs decides which datagrams take one.
+//! transport.rs hands them over, and tunnel/path.rs decides which datagrams use TCP.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -50,7 +50,7 @@ struct Connection {
     endpoint: Endpoint,
     /// When the connection times out, unless more data arrives.
     deadline: Instant,
-    /// True while the loop waits for room in the socket.
+    /// True while the loop waits for the socket to become writable.
     is_full: bool,
     /// Notifies the connection's task when it closes. The value is true if any datagram has
     /// arrived.
@@ -109,7 +109,7 @@ impl Connections {
     /// Sends datagrams on a connection.
     ///
     /// # Errors
-    /// `WouldBlock` if too many wait for it, `NotConnected` if it has ended.
+    /// `WouldBlock` if the connection's queue is full, `NotConnected` if the connection is closed.
     pub(in crate::packets) fn send(
         &mut self,
         stream: Stream,
@@ -215,7 +215,7 @@ impl Connection {
         let is_full = self.framed.flush();
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             let events = if is_full { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
-            // It fails only for a socket that is not registered.
+            // The call fails only for a socket that is not registered.
             let _ = epoll::modify(epoll, &self.framed, token(stream), events);
         }
     }

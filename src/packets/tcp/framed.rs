@@ -65,7 +65,7 @@ impl Framed {
     /// Queues datagrams for [`Self::flush`].
     ///
     /// # Errors
-    /// `WouldBlock` if too many wait.
+    /// `WouldBlock` if the queue is full.
     pub(super) fn queue(&mut self, transmit: &Transmit<'_>, is_gossip: bool) -> io::Result<()> {
         let limit = if is_gossip { MAX_QUEUED } else { BUSY_THRESHOLD };
         if self.queued >= limit {
@@ -82,7 +82,7 @@ impl Framed {
         Ok(())
     }
 
-    /// Writes what is queued. Returns true if the socket is full, and some is left.
+    /// Writes the queued frames. Returns true if frames remain because the send buffer is full.
     pub(super) fn flush(&mut self) -> bool {
         while let Some(Batch { frames, count }) = self.unsent.front_mut() {
             match self.socket.write(frames) {
@@ -92,7 +92,7 @@ impl Framed {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return true,
                 Ok(_) => {}
-                // After a write error, shut the socket down, so that the next read reports its end.
+                // After a write error, shut the socket down, so that the next read reports EOF.
                 Err(_) => _ = self.socket.shutdown(Shutdown::Both),
             }
             self.queued -= *count;
@@ -104,7 +104,7 @@ impl Framed {
     /// Reads once, and passes each complete datagram to `handle`.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing has arrived. Any other means that the connection has ended.
+    /// `WouldBlock` if nothing has arrived. Any other error means that the connection has ended.
     pub(super) fn receive(
         &mut self,
         buffer: &mut [u8],
@@ -126,7 +126,7 @@ impl Framed {
         Ok(())
     }
 
-    /// Returns the time without a byte after which the connection is dead.
+    /// Returns the read timeout, after which a silent connection counts as dead.
     pub(super) fn timeout(&self) -> Duration {
         if self.has_reported { READ_TIMEOUT } else { SETUP_TIMEOUT }
     }

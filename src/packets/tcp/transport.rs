@@ -47,7 +47,7 @@ impl Drop for TcpConnection {
     }
 }
 
-/// Returns true if there is a connection with a peer, whoever has opened it.
+/// Returns true if there is a connection with a peer, whichever side has opened it.
 ///
 /// # Errors
 /// [`Ended`].
@@ -66,13 +66,13 @@ pub(crate) async fn wait_while_connected(packets: &Commands, peer: PublicKey) {
     let _ = end.await;
 }
 
-/// Returns true if UDP does not work with a peer, so that a connection would be more than a
-/// standby.
+/// Returns true if UDP does not work with a peer, so that a TCP connection would carry traffic
+/// instead of being on standby.
 pub(crate) async fn is_needed(packets: &Commands, peer: PublicKey) -> bool {
     packets.run(move |packets, now| !packets.device.is_up_by_udp(now, &peer)).await == Ok(true)
 }
 
-/// Waits until [`is_needed`] or [`is_connected`].
+/// Waits until [`is_needed`] or [`is_connected`] would return true.
 pub(crate) async fn wait_until_needed(packets: &Commands, peer: PublicKey) {
     let (sender, needed) = oneshot::channel();
     packets.command(move |packets, now| packets.tcp.wake_when_needed(now, peer, sender));
@@ -112,8 +112,8 @@ pub async fn dialed(
     packets.run(begin).await
 }
 
-/// Responds to the handshake on an accepted connection. Returns `None` if it is not a peer: close
-/// the connection then.
+/// Responds to the handshake on an accepted connection. Closes the connection and returns `None` if
+/// the client is not a peer.
 ///
 /// # Errors
 /// [`Ended`].
@@ -147,7 +147,7 @@ pub async fn accepted(
     Ok(None)
 }
 
-/// Reads the first datagram; `None` if it has another length than an initiation.
+/// Reads the first datagram; `None` if it does not have the length of a handshake initiation.
 async fn read_initiation(socket: &mut TcpStream) -> Option<[u8; INITIATION_LEN as usize]> {
     if socket.read_u16().await.ok()? != INITIATION_LEN {
         return None;
