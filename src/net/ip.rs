@@ -47,7 +47,7 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// Reads the headers of an IPv4 or IPv6 packet. Returns `None` for other or truncated bytes.
+    /// Reads the headers of an IPv4 or IPv6 packet. Returns `None` if it is truncated or not IP.
     #[inline]
     pub fn of(packet: &[u8]) -> Option<Self> {
         let (mut headers, is_first) = match packet.first()? >> 4 {
@@ -118,7 +118,8 @@ impl Headers {
         (headers.length <= packet.len()).then_some((headers, is_first))
     }
 
-    /// Returns the data of a TCP segment or UDP datagram. It is empty for a malformed one.
+    /// Returns the data of a TCP segment or UDP datagram. The data is empty if the packet is
+    /// malformed.
     pub(crate) fn payload<'a>(&self, packet: &'a [u8]) -> &'a [u8] {
         let header = match (self.protocol, packet.get(self.transport + 12)) {
             (TCP, Some(offset)) => usize::from(offset >> 4) * 4,
@@ -180,8 +181,8 @@ impl Ecn {
         }
     }
 
-    /// Returns the ECN bits of a packet after decapsulation; `outer` are those of the datagram (RFC
-    /// 6040 section 4.2, figure 4).
+    /// Returns the ECN bits of a packet after decapsulation; `outer` is the datagram's ECN field
+    /// (RFC 6040 section 4.2, figure 4).
     ///
     /// The RFC drops a `Not-ECT` packet that arrives in a datagram marked `CE`. But some paths mark
     /// every datagram, so no gossip would pass. We deliver the packet, as kernel WireGuard does

@@ -1,7 +1,8 @@
 //! The virtio header, which precedes each packet of a TUN with `IFF_VNET_HDR`
 //! (`struct virtio_net_hdr` in include/uapi/linux/virtio_net.h).
 //!
-//! This file only reads and writes it. [`super::offload`] checks it against the packet.
+//! This file only parses and serializes the header. [`super::offload`] validates it against the
+//! packet.
 
 /// Flag: the checksum at `csum_start + csum_offset` holds only the sum of the pseudo-header.
 pub const NEEDS_CSUM: u8 = 1;
@@ -20,7 +21,7 @@ pub const GSO_UDP_L4: u8 = 5;
 /// Bit of the GSO type: CWR is set, and must remain only in the first segment.
 pub const GSO_ECN: u8 = 0x80;
 
-/// The packets that a TUN reads and writes in coalesced form.
+/// The kinds of packets that a TUN reads and writes in coalesced form.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Offload {
     /// No packets are coalesced.
@@ -67,7 +68,8 @@ impl VnetHeader {
         }
     }
 
-    /// Splits bytes from the TUN into header and packet; `None` if there are too few.
+    /// Splits bytes from the TUN into header and packet; `None` if the bytes are shorter than a
+    /// header.
     pub fn split(read: &[u8]) -> Option<(Self, &[u8])> {
         let (header, packet) = read.split_first_chunk()?;
         Some((Self::from_bytes(header), packet))

@@ -99,7 +99,8 @@ pub(crate) fn is_ping(datagram: &[u8], decompressor: &mut Decompressor) -> bool 
             }
             kind = reader.byte()?;
         }
-        // The type alone is no proof: encrypted gossip, or another protocol, can begin with it.
+        // The type alone is no proof: encrypted gossip, or another protocol, can begin with the
+        // same byte.
         let mut has_sequence_number = false;
         if kind == PING {
             reader.map(|_, field, _| {

@@ -21,11 +21,12 @@ pub(crate) fn malformed() -> io::Error {
 
 /// Decompresses the LZW variant of Go's `compress/lzw`.
 ///
-/// Reuse it for many messages. The first one allocates the decoder's tables, which with musl costs
-/// three `mmap` calls and their page faults.
+/// Reuse a decompressor for many messages. The first message allocates the decoder's tables, which
+/// with musl costs three `mmap` calls and their page faults.
 #[derive(Default)]
 pub(crate) struct Decompressor {
-    /// The mutex is never locked. It keeps the public `Device` `Sync`, which a decoder is not.
+    /// The mutex is never locked. A `Decoder` is not `Sync`, and the public `Device` that contains
+    /// it must be.
     decoder: Option<Mutex<Decoder>>,
 }
 
@@ -151,7 +152,8 @@ impl<R: BufRead> Reader<R> {
         Ok((self.string(end)?, self.msgpack_value()?))
     }
 
-    /// Calls `visit` for each field of a MessagePack map, and skips what it leaves unread.
+    /// Calls `visit` for each field of a MessagePack map, and skips any bytes that `visit` leaves
+    /// unread.
     pub(crate) fn map(
         &mut self,
         mut visit: impl FnMut(&mut Self, &[u8], Value) -> io::Result<()>,
@@ -164,8 +166,8 @@ impl<R: BufRead> Reader<R> {
         Ok(())
     }
 
-    /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips what it
-    /// leaves unread.
+    /// Calls `visit` for each field of the protobuf message that ends at `end`, and skips any bytes
+    /// that `visit` leaves unread.
     pub(crate) fn message(
         &mut self,
         end: u64,
@@ -187,8 +189,8 @@ impl<R: BufRead> Reader<R> {
         self.skip_to(end)
     }
 
-    /// Reads a protobuf length prefix, and returns where its bytes end. They must fit before
-    /// `limit`.
+    /// Reads a protobuf length prefix, and returns the position at which the value ends. Fails if
+    /// that is beyond `limit`.
     pub(crate) fn delimited(&mut self, limit: u64) -> io::Result<u64> {
         let length = self.varint()?;
         Some(self.end_of(length)?).filter(|end| *end <= limit).ok_or_else(malformed)

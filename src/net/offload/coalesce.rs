@@ -196,7 +196,7 @@ impl Group {
         self.is_open = length == self.size && !self.is_pushed;
     }
 
-    /// Changes the headers of the first packet to those of the joined packet.
+    /// Rewrites the first packet's headers so that they describe the joined packet.
     fn write_headers(&self, first: &mut [u8]) -> Option<VnetHeader> {
         let Headers { transport, protocol, .. } = self.headers;
         let (ip, rest) = first.split_at_mut_checked(transport)?;

@@ -1,6 +1,6 @@
 //! Segments a large packet from the TUN into packets for the network.
 //!
-//! Each gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and
+//! Each segment gets its own headers and a complete checksum, as in net/ipv4/tcp_offload.c and
 //! udp_offload.c.
 
 use super::checksum::{fold, sum};
