@@ -66,7 +66,7 @@ pub(crate) fn apply(
         )));
     }
     if mode.is_some() && !service.obeys_record() {
-        // Install the launch script although we fail. Our advice is to call it from the wrapper,
+        // Install the launch script before we fail. Our advice is to call it from the wrapper,
         // and the service may restart before the next `attach`.
         record::install_launch_script().map_err(|error| write_error(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
@@ -254,7 +254,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     Ok(wrapped)
 }
 
-/// Returns true if hushwire has published another address for the member.
+/// Returns true if hushwire has published an address other than `listen` for the member.
 fn differs_from_published(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
     let Some(Mode::Overlay { published, .. }) = mode else { return false };
     published.is_some_and(|own| own != listen)
@@ -267,8 +267,7 @@ fn cannot_wrap_message(name: &str) -> String {
     )
 }
 
-/// Restarts a service, and waits until its Alertmanager is seen in the state that its record asks
-/// for.
+/// Restarts a service, and waits until its Alertmanager runs as the service's record specifies.
 fn restart_and_verify(
     service: &Service,
     mode: Option<Mode<'_>>,
@@ -454,7 +453,7 @@ pub(crate) fn explain() -> Option<String> {
     (!explanations.is_empty()).then(|| explanations.join("\n"))
 }
 
-/// Returns the fix if a wrapper has kept the launcher's flags from one of these Alertmanagers.
+/// Returns the fix if a wrapper has not passed the launcher's flags to one of these Alertmanagers.
 pub(crate) fn explain_wrapper(members: &[Process]) -> Option<String> {
     let advice = members.iter().find_map(Process::wrapper_advice)?;
     Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"))

@@ -39,8 +39,8 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     }
 
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
-    // Without an answer from systemd, the command is taken to be Debian's, which has no flag
-    // besides `$ARGS`.
+    // If systemd does not respond, assume Debian's default command, which has no flags besides
+    // `$ARGS`.
     if let Ok(service) = Service::load(UNIT) {
         given.extend(service.command().into_iter().map(OsString::from));
     }

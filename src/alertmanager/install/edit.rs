@@ -48,7 +48,7 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
     file::replace_like(&backup, &bytes, &original)?;
 
     if let Err(error) = file::replace_like(&path, rest.as_bytes(), &original) {
-        // Delete the backup, because an uninstall would take it as a sign that the flags were
+        // Delete the backup, because an uninstall would take it as evidence that the flags were
         // removed. If this fails too, still report the first error.
         let _ = std::fs::remove_file(&backup);
         return Err(error);

@@ -2,7 +2,7 @@
 //! package script.
 //!
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
-//! - [`port_holder`]: another program that has the gossip port
+//! - [`port_holder`]: finds another program that holds the gossip port
 //! - [`uninstall`]: takes all Alertmanagers off the overlay
 //! - [`debian`]: the automatic drop-in for Debian's unit
 //! - [`edit`]: removes the overlay's flags from a file

@@ -73,8 +73,8 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
     let others: Vec<_> =
         possible_members().into_iter().filter(|member| *member != process).collect();
     if process.may_gossip() {
-        // If the launcher runs another Alertmanager alone, that one is the member, and this process
-        // has taken its port.
+        // If the launcher runs another Alertmanager without a cluster, that Alertmanager is the
+        // member, and this process has taken its port.
         let is_alone = |member: &Process| member.launch_mode() == Some(LaunchMode::Alone);
         return process.launch_mode().is_some() || !others.iter().any(is_alone);
     }
@@ -100,7 +100,7 @@ fn has_api_on(alertmanager: Process, port: u16) -> bool {
     flags.api_port() == Some(port) && flags.gossip_port() != Some(port)
 }
 
-/// Returns false for a listener on `[::]` that takes only IPv6, if `own` is an IPv4 address.
+/// Returns false for a listener on `[::]` that accepts only IPv6, if `own` is an IPv4 address.
 fn covers_family(listener: &Listener, own: SocketAddr) -> bool {
     if !(listener.is_tcp && listener.address.is_ipv6() && own.is_ipv4()) {
         return true;

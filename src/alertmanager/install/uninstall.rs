@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     /// The services to take off the overlay, each with its mode after the uninstall.
     pub(crate) services: Vec<(Service, Mode<'static>)>,
     addresses: BTreeSet<IpAddr>,
-    /// What would keep an Alertmanager from starting, each with its fix.
+    /// The problems that would keep an Alertmanager from starting, each with its fix.
     pub(crate) obstacles: Vec<String>,
 }
 
@@ -76,7 +76,7 @@ impl Plan {
         on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
 
-    /// Adds the change for a service to the plan, or the obstacle to it.
+    /// Adds a service's change to the plan, or the obstacles that prevent the change.
     fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
         let name = service.name();
         let obeys = service.obeys_record();

@@ -34,7 +34,7 @@ pub(crate) struct Peers {
 }
 
 impl Started {
-    /// Returns the Alertmanager if its API answers. Opening the API is the last step of its start.
+    /// Returns the Alertmanager if its API answers. Opening the API is the last step of startup.
     pub(crate) fn observe(process: Process) -> Option<Self> {
         let observed = process.in_its_netns(|| Observed::of(process))?;
         (observed.api.is_ok() || observed.is_protected())
