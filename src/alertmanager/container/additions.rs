@@ -10,9 +10,10 @@ use crate::container::engine::Mount;
 use crate::health::warning::DOCKER_SETUPS_PAGE;
 use crate::text::{shell, wrap};
 
-/// The name by which a Compose file refers to a volume that was anonymous.
+/// The name that the Compose file gives to a formerly anonymous volume.
 const VOLUME_KEY: &str = "alertmanager-storage";
-/// The comment beside that name. The old file would give the container a new, empty volume.
+/// The comment on the lines that use [`VOLUME_KEY`]. A rollback to the old Compose file would give
+/// the container a new, empty volume.
 const KEEP_COMMENT: &str = "  # keep this in a rollback";
 
 /// The lines to add to a container's definition.

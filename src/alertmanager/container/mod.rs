@@ -18,7 +18,7 @@ use crate::container::engine::{Absent, Details, Docker, Listed, Mount};
 pub(crate) const LAUNCHER_DIRECTORY: &str = "/opt/hushwire";
 pub(crate) const STATE_DIRECTORY: &str = "/var/lib/hushwire";
 pub(crate) const LAUNCHER: &str = "/opt/hushwire/hushwire";
-/// The seconds that Alertmanager gets to save its state at a stop.
+/// The grace period, in seconds, for Alertmanager to save its state when the container stops.
 pub(crate) const STOP_TIMEOUT: i64 = 30;
 
 /// A container, and the Alertmanager that runs in it.
@@ -48,7 +48,7 @@ pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
     Ok(all.filter(Inspected::is_alertmanager).collect())
 }
 
-/// Returns a sentence that names those containers that run; `None` if none does.
+/// Returns a sentence that names the running containers; `None` if none is running.
 pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
     let running = all.iter().filter(|container| container.details.state.running);
     let mut names: Vec<_> = running.map(|container| container.details.name()).collect();
@@ -81,7 +81,7 @@ impl Inspected {
             || self.details.command().first().is_some_and(|word| word.ends_with("alertmanager"))
     }
 
-    /// Returns the name of its image, without tag and digest.
+    /// Returns the name of the container's image, without tag and digest.
     pub(crate) fn image_name(&self) -> &str {
         let name = self.details.config.image.split('@').next().unwrap_or_default();
         name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
