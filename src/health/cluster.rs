@@ -1,4 +1,5 @@
-//! What the machines of a cluster know of each other, for `hushwire status` and `hushwire doctor`.
+//! The reports of a cluster's machines about each other, for `hushwire status` and `hushwire
+//! doctor`.
 //!
 //! A running hushwire queries its peers through the tunnel, and forwards their reports over the
 //! control socket. Reports are only displayed, and never affect the tunnel.
@@ -34,8 +35,8 @@ pub struct Machine {
     pub report: Option<Report>,
 }
 
-/// What one machine reports about itself and its peers. It contains durations instead of
-/// timestamps, because that machine's clock may differ from ours.
+/// One machine's report about itself and its peers. It contains durations instead of timestamps,
+/// because that machine's clock may differ from ours.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub version: String,
@@ -73,8 +74,8 @@ pub(crate) fn is_connecting(down_for: Option<f64>, trouble: Option<Trouble>) -> 
 }
 
 impl Cluster {
-    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end finds
-    /// it up.
+    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end
+    /// reports it as up.
     pub(crate) fn is_settled(&self) -> bool {
         let is_up = |view: &PeerReport| view.down_for.is_none();
         let is_changing = |machine: &Machine, peer: &Machine| {
@@ -92,8 +93,8 @@ impl Machine {
     /// Returns whether datagrams from `sender` reach this machine; `None` if their reports do not
     /// tell.
     pub fn hears(&self, sender: &Machine) -> Option<bool> {
-        // Prefer the receiver's own report to the sender's, so that no other machine can falsify
-        // the result.
+        // Prefer the receiver's own report to the sender's, so that no other machine can skew the
+        // result.
         if self.is_connecting_to(sender) {
             return None;
         }
@@ -126,8 +127,8 @@ impl Machine {
         self.name.as_deref().unwrap_or(&self.public_key)
     }
 
-    /// Returns what this machine reports about another one. None if it has no report, or does not
-    /// know that machine.
+    /// Returns this machine's report about `other`; `None` if this machine has no report, or does
+    /// not know `other`.
     pub fn view_of(&self, other: &Machine) -> Option<&PeerReport> {
         self.report.as_ref()?.peers.iter().find(|peer| peer.public_key == other.public_key)
     }
@@ -135,8 +136,8 @@ impl Machine {
     /// Returns true if this machine's configuration lacks the public key of `other`.
     pub fn lacks(&self, other: &Machine) -> bool {
         let (Some(own), Some(report)) = (&self.report, &other.report) else { return false };
-        // The files must differ. If they are equal, `other` is missing from the report only because
-        // it has two keys and uses the second.
+        // Require different configuration files. If the files are equal, `other` is missing from
+        // the report only because it has two keys and uses the second.
         own.configuration != report.configuration && self.view_of(other).is_none()
     }
 }

@@ -49,7 +49,8 @@ impl Diagnosis {
         }
     }
 
-    /// Returns what was observed. It names the machines, so that it reads the same on all of them.
+    /// Describes the problem. The text names the machines, so that it reads the same on all of
+    /// them.
     pub(crate) fn message(&self, cluster: &Cluster) -> String {
         self.render(cluster, Cause::message)
     }
@@ -150,8 +151,8 @@ fn identify_cause(cluster: &ClusterState, one: usize, other: usize) -> Option<Di
     (first.lacks(second) || second.lacks(first)).then(|| different_file(cluster, one, other))
 }
 
-/// Returns the diagnosis for what one machine observes of a peer, unless that is silence or the
-/// peer refutes it.
+/// Diagnoses the symptom that `observer` reports about a peer. Returns `None` if the symptom is
+/// silence, or the peer's report contradicts it.
 fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
     let observation = Observation::from(cluster.symptom(here, there)?);
@@ -192,7 +193,7 @@ fn accepts_connections(cluster: &ClusterState, machine: &Machine, peer: &Machine
         && cluster.symptom(machine, peer).is_none()
 }
 
-/// Returns the directions in which nothing passes between two machines, as far as the reports tell.
+/// Diagnoses which directions between two machines are blocked, as far as the reports show.
 fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnosis> {
     let machines = &cluster.machines;
     let (first, second) = (machines.get(one)?, machines.get(other)?);
@@ -237,8 +238,8 @@ fn is_isolated(cluster: &Cluster, index: usize) -> bool {
 fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diagnosis {
     // If a third machine knows the key, the file of `other` is outdated. We see only those peers of
     // a report whose keys are in our own file. So if our file has this key, a third machine knows
-    // it if it lists `owner`. If our file has another key for `owner`, we take a third machine that
-    // does not list `owner` to have the new key.
+    // it if it lists `owner`. If our file has another key for `owner`, we assume that a third
+    // machine has the new key if it does not list `owner`.
     let machine = cluster.machines.get(owner);
     let is_listed = machine.is_some_and(|machine| machine.public_key == key);
     let knows_key = |third: &Machine| {
@@ -255,7 +256,7 @@ fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diag
 }
 
 /// Returns the diagnosis for two machines with different files. The file that fewer machines have
-/// is taken as wrong.
+/// is assumed to be wrong.
 fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
     let hash = |index| config_hash(cluster, index);
     let count =

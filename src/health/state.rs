@@ -55,7 +55,8 @@ impl DaemonState {
         self.fallbacks.get(&peer.public_key).copied()
     }
 
-    /// Returns the warnings in words, and one for each peer that is up without its TCP fallback.
+    /// Returns the text of each warning, plus a warning for each peer that is up without its TCP
+    /// fallback.
     pub(crate) fn warning_texts(&self) -> impl Iterator<Item = String> {
         let is_at_risk =
             |peer: &&PeerStatus| peer.up && self.fallback(peer) == Some(Fallback::Down);
@@ -136,7 +137,7 @@ pub(crate) struct ClusterState {
 }
 
 impl ClusterState {
-    /// Returns what one machine observes of another.
+    /// Returns the symptom that `observer` reports about `peer`.
     pub(crate) fn symptom(&self, observer: &Machine, peer: &Machine) -> Option<Symptom> {
         self.symptoms.get(&observer.public_key)?.get(&peer.public_key).copied()
     }

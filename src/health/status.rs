@@ -1,7 +1,7 @@
 //! The status of a running hushwire, as JSON on the control socket.
 //!
-//! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the names
-//! of the fields are an interface. Times are Unix times, in seconds. These public types cannot gain
+//! `status`, `wait`, `doctor` and the metrics all show it. Scripts read `status --json`: the field
+//! names are a stable interface. Times are Unix times, in seconds. These public types cannot gain
 //! fields, so newer state is in [`super::state`].
 
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ pub struct Status {
     pub worker_pid: u32,
     /// The time at which this status was taken.
     pub time: f64,
-    /// The time at which the process with the keys has started.
+    /// The start time of the process that reads keys and packets.
     pub started: f64,
     pub interface: InterfaceStatus,
     /// The configuration in use; `None` for a bare device, which has no configuration file.
@@ -83,7 +83,7 @@ pub struct InterfaceStatus {
     pub other_port: Option<u16>,
     /// The MTU of the TUN device, in bytes.
     pub mtu: u16,
-    /// The rules of `[filter]`, as the configuration writes them. None if all packets may pass.
+    /// The rules of `[filter]`, in the syntax of the configuration. None if all packets may pass.
     pub filter: Option<Vec<String>>,
     /// Packets in the overlay that the firewall has refused.
     pub refused: Refused,
@@ -158,12 +158,13 @@ pub struct PeerStatus {
     pub public_key: String,
     /// The first endpoint in the configuration, as `host:port`.
     pub configured_endpoint: Option<String>,
-    /// All endpoints in the configuration, in its order. Those for TCP begin with `tcp:`.
+    /// All endpoints in the configuration, in the configured order. TCP endpoints begin with
+    /// `tcp:`.
     #[serde(default)]
     pub configured_endpoints: Vec<String>,
     /// The address to which datagrams go now.
     pub endpoint: Option<SocketAddr>,
-    /// Addresses of its other endpoints that did not answer when they were last tried.
+    /// Addresses of the peer's other endpoints that did not answer when they were last tried.
     #[serde(default)]
     pub silent_endpoints: Vec<SocketAddr>,
     pub allowed_ips: Vec<IpNet>,
@@ -174,7 +175,7 @@ pub struct PeerStatus {
     pub up: bool,
     /// The time since which the peer has been down; `None` if it is up.
     pub down_since: Option<f64>,
-    /// What is wrong with the peer's tunnel, as far as that is known.
+    /// The problem with the peer's tunnel, if it is known.
     #[serde(default, deserialize_with = "known")]
     pub trouble: Option<Trouble>,
     #[serde(default)]

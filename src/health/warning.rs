@@ -24,7 +24,8 @@ pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until a
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 
-/// Returns how a member moves to the overlay. The daemon does not know what runs that member.
+/// Returns the advice for moving a member to the overlay. The daemon does not know what runs that
+/// member.
 pub(crate) fn how_to_move(deployment: &Deployment) -> String {
     let on_host = "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
     Advice::MoveMember.or(deployment, on_host)
@@ -49,8 +50,8 @@ pub(crate) enum Kind {
     Outside(Outside),
     /// The kernel does not list sockets, so the parent cannot follow Alertmanager.
     NoSocketList,
-    /// Docker names no process for the configured container. Only commands detect this; the daemon
-    /// never reports it.
+    /// Docker reports no process for the configured container. Only commands detect this; the
+    /// daemon never reports it.
     NoContainer,
     /// Any warning that no code needs to recognize.
     Other,

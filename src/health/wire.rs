@@ -20,12 +20,12 @@ use crate::tunnel::{Symptom, Trouble};
 
 /// Length of the prefix of a base64 public key that identifies a machine on the wire.
 pub const SHORT: usize = 6;
-/// The maximum length of a version.
+/// The maximum length of a version string.
 const MAX_VERSION_LEN: usize = 32;
 /// The encoded size of a report without peers, and the size that each peer in trouble adds.
 const REPORT_LEN: usize = 120;
 const PEER_LEN: usize = 34;
-/// The size that the time adds. Versions before 0.14 do not pad their requests for it.
+/// The encoded size of a report's timestamp. Versions before 0.14 do not pad their requests for it.
 pub(crate) const TIME_LEN: usize = 18;
 
 /// A request to another machine.
@@ -42,7 +42,7 @@ pub enum Request {
 }
 
 impl Request {
-    /// Returns none for a request that this version does not know.
+    /// Parses a request; `None` if this version does not know it.
     pub fn read(text: &[u8]) -> Option<Self> {
         serde_json::from_slice(text).ok()
     }
@@ -87,7 +87,7 @@ struct WireReport {
 struct TroubledPeer(String, Option<f64>, Value);
 
 impl WireReport {
-    /// Returns true if the version and the times are fit to be shown on a terminal.
+    /// Returns true if the version and the times are safe to print on a terminal.
     fn is_valid(&self) -> bool {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
         let has_valid_time = |TroubledPeer(_, down_for, _): &TroubledPeer| {
@@ -113,8 +113,8 @@ pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
     encode_report(&FullReport { report, symptoms, is_outside: false, time: None }, max_len)
 }
 
-/// Like [`write_report`], with symptoms in place of the troubles. The time is omitted before any
-/// peer.
+/// Like [`write_report`], with symptoms in place of the troubles. If the report does not fit, the
+/// timestamp is omitted first.
 pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>> {
     let FullReport { report, symptoms, is_outside, time } = full;
     let mut wire = WireReport {

@@ -27,7 +27,7 @@ const RESERVED_LEN: usize = 40;
 pub(super) struct Entry {
     /// The entry's sequence number in the log, which determines its slot in the file.
     pub(super) number: u64,
-    /// All outages as one, from the first start to the last end.
+    /// All outages merged into one, from the first start to the last end.
     pub(super) summary: Outage,
     /// The `GAP+LENGTH[:REASON]` words of the line. They are kept unparsed to save memory, because
     /// a full log has tens of thousands.

@@ -227,8 +227,8 @@ impl Entries {
         self.update_heartbeat(now);
     }
 
-    /// Records downtime from the previous worker's last sign of life to `start`, unless the gap is
-    /// too short to count.
+    /// Records downtime from the previous worker's last recorded activity to `start`, unless the
+    /// gap is too short to count.
     fn record_gap(&mut self, previous: Heartbeat, start: u64) {
         let (min_gap, reason) = match previous.state {
             RunState::Stopped => (MIN_OUTAGE, STOPPED),
@@ -330,15 +330,15 @@ impl Entries {
         self.ongoing.insert(fault.peer, number);
     }
 
-    /// Records a time in which hushwire did not run. Ongoing outages end at its start, because
-    /// their further course is unknown.
+    /// Records a time in which hushwire did not run. Ongoing outages end when the downtime starts,
+    /// because it is unknown whether they continued.
     fn add_downtime(&mut self, from: u64, to: u64, reason: &str) {
         self.end_all(from);
         let reason = reason.to_owned();
         self.add(Outage { peer: None, name: None, from, to: Some(to), times: 1, reason });
     }
 
-    /// Corrects the times that were recorded by a clock that was `step` ahead.
+    /// Corrects the recorded times after the wall clock was set back by `step` seconds.
     fn correct_clock_step(&mut self, now: u64, step: u64) {
         let wrong_from = self.steady_since.min(now + 1);
         let correct = |time: u64| if time >= wrong_from { time.saturating_sub(step) } else { time };
@@ -370,7 +370,7 @@ impl Entries {
         self.push(&[outage])
     }
 
-    /// Returns the last entry of the peer of a new outage, if that peer is flapping.
+    /// Returns the latest entry for the outage's peer, if that peer is flapping.
     fn flapping_entry(&self, outage: &Outage) -> Option<&Entry> {
         let peer_entries =
             self.entries.iter().rev().filter(|entry| entry.summary.peer == outage.peer);

@@ -1,7 +1,7 @@
 //! The file of the outage log, which survives a restart and a reboot.
 //!
 //! Each line has a fixed slot and a checksum, so a crash or a power cut can damage only the lines
-//! that it hits. The number of slots limits the size of the file.
+//! that are being written. The number of slots limits the size of the file.
 
 use std::fs::File;
 use std::io;
@@ -28,7 +28,7 @@ pub(crate) struct Heartbeat {
     pub(crate) at: u64,
 }
 
-/// What hushwire was doing at its last heartbeat.
+/// The state of hushwire at its last heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RunState {
     Running,

@@ -21,7 +21,7 @@ pub const KILLED: &str = Cause::Killed.label();
 /// The reason for an outage in which the whole machine was paused, or its clock was set ahead.
 pub const PAUSED: &str = Cause::Paused.label();
 
-/// A time in which a machine could not gossip with a peer, or in which its hushwire did not run.
+/// A period in which a machine could not gossip with a peer, or in which its hushwire did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// The peer that could not be reached; `None` if hushwire itself did not run.

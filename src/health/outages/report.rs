@@ -19,8 +19,8 @@ use crate::tunnel::PublicKey;
 
 /// How far the start or the end of one outage can differ between two logs.
 const MAX_SKEW: u64 = 10;
-/// How long hushwire can have run after the last heartbeat on its disk. Version 0.3 writes one a
-/// minute.
+/// The longest time that hushwire may have run after its last heartbeat on disk. Version 0.3 writes
+/// one heartbeat per minute.
 const MAX_HEARTBEAT_AGE: u64 = 120;
 /// The end of an outage that is ongoing.
 const ONGOING: u64 = u64::MAX;
@@ -37,7 +37,7 @@ pub(crate) struct Window {
     pub(crate) is_current: bool,
 }
 
-/// The outages in a [`Window`]. `doctor --at --json` prints it, so the names of the fields are an
+/// The outages in a [`Window`]. `doctor --at --json` prints it, so the field names are a stable
 /// interface.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct OutageReport {
@@ -64,7 +64,7 @@ pub(crate) struct OutageReport {
 pub(crate) struct ReportedOutage {
     pub(crate) machines: Vec<String>,
     pub(crate) from: u64,
-    /// True if `from` is only the last sign of life before a crash.
+    /// True if `from` is only the last recorded activity before a crash.
     pub(crate) may_start_later: bool,
     /// `None` if it is ongoing.
     pub(crate) to: Option<u64>,
@@ -159,7 +159,7 @@ fn count_complete(logs: &[MachineRecord]) -> usize {
     logs.iter().flat_map(|log| &log.record).filter(|record| record.more == 0).count()
 }
 
-/// What one log says about a span of time.
+/// An outage according to a single log.
 #[derive(Clone, Debug)]
 struct Claim {
     /// One machine, or both ends of a tunnel in alphabetical order.
@@ -172,7 +172,7 @@ struct Claim {
 }
 
 impl Claim {
-    /// Returns what `observer` has recorded about `peer`, or about itself.
+    /// Creates the claim for an outage that `observer` has recorded about `peer`, or about itself.
     fn new(observer: &str, peer: Option<&str>, outage: &Outage) -> Self {
         let observation = Observation::from_label(&outage.reason);
         let cause = observation.as_ref().map(|observation| observation.cause);
@@ -207,7 +207,7 @@ impl Claim {
     }
 }
 
-/// What a peer has recorded about a machine during a gap in that machine's own log.
+/// Evidence from a peer's log about a machine that has a gap in its own log.
 struct PeerEvidence {
     /// The last moment within the gap at which the peer was still receiving from the machine.
     last_heard: Option<u64>,
@@ -265,7 +265,7 @@ impl Logs<'_> {
         (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched.end).then_some(gap)
     }
 
-    /// Returns what the record of a peer says about a machine that has a gap in its log.
+    /// Returns the evidence in a peer's record about a machine that has a gap in its log.
     fn peer_evidence(&self, record: &Record, machine: &str, gap: &Range<u64>) -> PeerEvidence {
         let mut lost_at = Vec::new();
         let mut silences = Vec::new();
@@ -372,8 +372,8 @@ impl Logs<'_> {
     }
 }
 
-/// Joins the claims of both ends of a tunnel. `explained` has the times in which either machine was
-/// down altogether, which are omitted from the result.
+/// Joins the claims of both ends of a tunnel. `explained` has the periods in which either machine
+/// itself was down. The result omits these periods.
 fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
     // Higher ranks take precedence. The other sort keys make the result the same on whichever
