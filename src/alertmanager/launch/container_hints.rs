@@ -31,7 +31,7 @@ pub(super) fn missing_overlay(
     match sources.find() {
         Ok(membership) if membership.is_assigned() => None,
         Ok(_) => Some(format!("hushwire has not put its interface into this container. {ATTACH}")),
-        // An uninstall leaves the directory empty too, so name no command of the package.
+        // An uninstall also leaves the directory empty, so do not suggest a hushwire command.
         Err(_) if directory.exists() => Some(format!(
             "{} has no addresses. If you have uninstalled hushwire, {}. Otherwise, start hushwire on the host \
              or in your sidecar, and check that this container mounts its state directory",
@@ -72,7 +72,7 @@ pub(super) fn missing_flags(
     )
 }
 
-/// Returns true in a container of Docker or podman. The hints do not fit a pod of Kubernetes.
+/// Returns true in a container of Docker or podman. The hints do not apply to Kubernetes.
 fn is_in_container(deployment: &Deployment) -> bool {
     !matches!(deployment, Deployment::Pod(_)) && platform::is_in_container()
 }

@@ -65,8 +65,8 @@ impl Launcher {
             log(hint);
         }
 
-        // Each pass is one start, and ends only if the launcher has stopped Alertmanager for a
-        // restart.
+        // Each iteration starts Alertmanager once. The loop repeats only if the launcher has
+        // stopped Alertmanager for a restart.
         loop {
             // Read this before `check`. In the other order, if the overlay came up between the two
             // calls, Alertmanager would start without it and never be restarted.
@@ -210,7 +210,7 @@ impl Launcher {
     }
 
     /// Returns why the gossip port, or the other members, are not ready for the step. A running
-    /// Alertmanager would falsify these checks.
+    /// Alertmanager would skew these checks.
     fn refusal_at_start(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
         let step = self.migration.filter(|_| self.why_not_add_flags().is_none())?;
         let membership = membership.as_ref().ok()?;
@@ -242,8 +242,7 @@ impl Launcher {
         self.sources.find().is_ok_and(|membership| membership.is_assigned())
     }
 
-    /// Returns true if the launcher can stay as the parent, and could change the flags in a
-    /// restart.
+    /// Returns true if the launcher can supervise Alertmanager, and restart it with other flags.
     fn can_restart(&self) -> bool {
         self.why_not_add_flags().is_none()
             && (!self.is_socket_activated || Path::new(SHELL).is_file())
@@ -263,8 +262,8 @@ impl Launcher {
         self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
     }
 
-    /// Returns the socket by which `--no-timers` turns the daemon's leave message off. Alertmanager
-    /// inherits it.
+    /// With `--no-timers`, binds the marker socket that disables the daemon's leave message.
+    /// Alertmanager inherits the socket.
     fn turn_leave_off(&self, membership: &Membership) -> Option<UnixDatagram> {
         if self.adds_timers {
             return None;
@@ -360,7 +359,7 @@ impl Launcher {
                 }
                 let summary =
                     "Alertmanager runs alone, with its gossip port closed, until the overlay is up";
-                // A NUL in a variable would fail the start.
+                // A NUL byte in an environment variable would make the exec fail.
                 command.env(REASON_VARIABLE, reason.replace(char::is_control, " "));
                 (LaunchMode::Alone, format!("{summary} ({reason})"))
             }

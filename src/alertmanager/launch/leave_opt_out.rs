@@ -11,8 +11,8 @@ use std::os::unix::net::{self, UnixDatagram};
 
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// Returns the socket that turns the leave off for the member at an address. It stays open across
-/// an exec.
+/// Binds the marker socket that disables the leave message for the member at an address. The
+/// socket stays open across an exec.
 pub(crate) fn turn_off(member: SocketAddr) -> io::Result<UnixDatagram> {
     let socket = UnixDatagram::bind_addr(&name(member)?)?;
     // Shut down reading, so that no other process can queue data or descriptors in the socket.
@@ -21,8 +21,8 @@ pub(crate) fn turn_off(member: SocketAddr) -> io::Result<UnixDatagram> {
     Ok(socket)
 }
 
-/// Returns true if the leave is turned off for the member at an address, in the caller's network
-/// namespace.
+/// Returns true if the leave message is disabled for the member at an address, in the caller's
+/// network namespace.
 pub(crate) fn is_turned_off(member: SocketAddr) -> bool {
     UnixDatagram::unbound().and_then(|socket| socket.connect_addr(&name(member)?)).is_ok()
 }

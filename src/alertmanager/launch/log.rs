@@ -12,7 +12,7 @@ pub(super) fn log(line: &str) {
     write(Level::INFO, line);
 }
 
-/// Writes a line that the journal lists among the warnings.
+/// Writes one line to Alertmanager's log, with the journal's warning priority.
 pub(crate) fn warn(line: &str) {
     write(Level::WARN, line);
 }

@@ -17,11 +17,11 @@ use crate::alertmanager::membership::Membership;
 /// the tunnel's first handshake has delayed.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// Why a step is not taken.
+/// Why a migration step is refused.
 pub(super) struct Refusal {
     pub(super) cause: String,
     pub(super) fix: String,
-    /// The step to take instead; `None` leaves Alertmanager its old flags.
+    /// The step to take instead; with `None`, Alertmanager keeps its old flags.
     pub(super) instead: Option<Migration>,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn check_port(port: u16) -> Option<Refusal> {
         let bound = UdpSocket::bind((ip, port)).and_then(|_| TcpListener::bind((ip, port)));
         bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
     };
-    // Go opens one socket for both families. Try each, because ours may cover only its own.
+    // Go opens one dual-stack socket. Try both families, because our socket may cover only one.
     (is_taken(Ipv4Addr::UNSPECIFIED.into()) || is_taken(Ipv6Addr::UNSPECIFIED.into())).then(|| {
         Refusal::new(
             format!("another program has port {port} on one of this machine's addresses"),

@@ -19,7 +19,7 @@ use crate::alertmanager::observe::discover::Process;
 use crate::sys::end_with_starter;
 use crate::sys::timed_stream::TimedStream;
 
-/// How many times to poll the copy. A copy that has not failed by then counts as able to start.
+/// How many times to poll the copy. If it has not failed by then, a restart counts as safe.
 const MAX_POLLS: usize = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ pub(crate) const OTHER_SIGNALS: [Signal; 4] =
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to check whether an Alertmanager that could not start again has been fixed.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
-/// The wait for a signal once nothing is left to check.
+/// How long to wait for a signal once the overlay no longer needs polling.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -99,7 +99,7 @@ impl ChildMember<'_> {
             .is_none_or(|failed| failed.time.elapsed() > REHEARSAL_INTERVAL)
     }
 
-    /// Tries a copy of Alertmanager, and returns true if it starts. Each new error is logged.
+    /// Runs a copy of Alertmanager, and returns true if it starts. Each new error is logged.
     fn rehearse(&mut self) -> bool {
         let has_cluster = true;
         let Some(error) = rehearsal::start_error(self.process(), None, has_cluster) else {

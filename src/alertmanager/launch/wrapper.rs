@@ -28,8 +28,8 @@ const MAX_FILE_LEN: u64 = 16 << 20;
 /// The size above which a file without a shebang counts as data, such as a log, and is not
 /// searched.
 const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
-/// How our own log lines begin, after `hushwire: `. The search skips these lines: they quote flags,
-/// and a wrapper may read the log of its last start.
+/// The prefixes of our own log lines, after `hushwire: `. The search skips these lines: they quote
+/// flags, and a wrapper may read the log of its last start.
 const LOG_LINES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
@@ -233,7 +233,7 @@ impl Wrapper {
         let mut files: BTreeSet<_> = scripts.iter().cloned().collect();
         let mut variables: Vec<_> = environment.variables.iter().collect();
 
-        // The added lines may include more, so the list grows while it is read.
+        // Added lines may refer to further files and variables, so the list grows as we iterate.
         let mut next = 0;
         while let Some(line) = self.lines.get(next) {
             next += 1;
@@ -250,8 +250,8 @@ impl Wrapper {
             }
             for path in line.included(directory, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
-                    // A script often reads a file only if it can, so an error here is no reason to
-                    // withhold the flags.
+                    // Scripts often skip a file that they cannot read, so an error here must not
+                    // keep the launcher from adding its flags.
                     let lines = File::open(&path).and_then(|file| read_lines(file, &path));
                     added.extend(lines.unwrap_or_default());
                 }
@@ -271,7 +271,7 @@ impl<'a> Word<'a> {
 
     /// Returns true for an interpreter, or a link to one.
     fn is_interpreter(&self) -> bool {
-        // In a minimal image, `env` and `sh` are links to one file. Only the name tells them apart.
+        // In a minimal image, `env` and `sh` are links to one binary, and differ only by name.
         is_interpreter(&self.path)
             || (self.is_executable
                 && self.path.canonicalize().is_ok_and(|target| is_interpreter(&target)))
@@ -389,7 +389,7 @@ fn names_flag(text: &str, flag: &str) -> bool {
     text.match_indices(name).any(|(at, _)| !ends_in_another_flag(&text[..at]))
 }
 
-/// Returns true if a text ends in the start of a flag that is not the cluster's, such as `--web.`.
+/// Returns true if a text ends in the prefix of a non-cluster flag, such as `--web.`.
 fn ends_in_another_flag(text: &str) -> bool {
     let mut words = text.rsplit(|c: char| !c.is_alphanumeric() && c != '.' && c != '-');
     let last = words.next().unwrap_or_default();
@@ -458,14 +458,14 @@ fn read_lines(file: File, path: &Path) -> io::Result<Vec<Line>> {
     Ok(lines)
 }
 
-/// Returns true for a line of the launcher's log, also behind a timestamp.
+/// Returns true for a line of the launcher's log, even if a timestamp precedes it.
 fn is_our_log_line(line: &str) -> bool {
     let mut messages = line.split("hushwire: ").skip(1);
     messages.any(|message| LOG_LINES.iter().any(|start| message.starts_with(start)))
 }
 
-/// Returns a line up to its comment. In doubt, as after a backslash or in a subshell, the rest
-/// counts as code.
+/// Strips the comment from a line. If in doubt, as after a backslash or in a subshell, the rest of
+/// the line counts as code.
 fn without_comment(line: &str) -> &str {
     if line.trim_start().starts_with('#') {
         return "";
