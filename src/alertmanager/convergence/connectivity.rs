@@ -50,7 +50,7 @@ pub(super) struct Pairs {
     pub(super) unknown: Vec<String>,
 }
 
-/// Judges each pair of machines by the reports of both ends.
+/// Checks the tunnel between each pair of machines, using the reports of both ends.
 pub(super) fn pairs(machines: &[&Machine]) -> Pairs {
     let is_detached =
         |machine: &Machine| machine.report.as_ref().is_some_and(|report| !report.attached);

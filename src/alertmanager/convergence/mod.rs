@@ -54,7 +54,7 @@ const TLS_REFUSAL: &str =
 pub(crate) struct Progress {
     /// The conditions that are not met.
     pub(crate) missing: Vec<String>,
-    /// What could not be checked.
+    /// The conditions that could not be checked.
     pub(crate) unchecked: Vec<String>,
     /// True if a request to a member timed out only because the command had little time left.
     pub(crate) is_cut_short: bool,
@@ -294,8 +294,8 @@ impl Convergence {
     }
 }
 
-/// Returns what a poll could not check. `unknown` are the pairs of machines of which neither has
-/// reported.
+/// Returns the conditions that a poll could not check. `unknown` lists the pairs in which neither
+/// machine has sent a report.
 fn unchecked(
     unknown: &[String],
     local: Option<&Local>,

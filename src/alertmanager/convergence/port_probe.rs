@@ -17,7 +17,7 @@ use crate::alertmanager::memberlist;
 use crate::net::memberlist::ping_request;
 use crate::net::tcp::RST;
 
-/// The time for a response. It covers one retransmitted SYN.
+/// The timeout for a response. It allows for one retransmitted SYN.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The type-of-service byte of our SYN, which tells a closed port from a firewall. Linux copies the
 /// byte into the reset for a closed IPv4 port, whereas a firewall's `reject with tcp reset` sends
@@ -28,7 +28,7 @@ const SYN_TOS: u8 = 0x20;
 #[derive(Debug)]
 pub(super) enum Verdict {
     Passes,
-    /// TCP passes. The program that has the port does not respond to our datagram.
+    /// TCP passes. The program that listens on the port does not respond to our datagram.
     UdpUnknown,
     /// A probe has failed. The text says what was observed, as the start of a message.
     Blocked(String),
@@ -58,7 +58,7 @@ impl PortProbe {
         Self { own: own.ip(), own_udp: ping(own.ip(), own, &label).ok(), label }
     }
 
-    /// Probes one peer. `is_linux` is false if its system is unknown.
+    /// Probes one peer. `is_linux` is false if the peer's operating system is unknown.
     pub(super) fn run(&self, peer: SocketAddr, is_linux: bool) -> Verdict {
         self.try_run(peer, is_linux)
             .unwrap_or_else(|error| Verdict::Blocked(format!("cannot probe {peer}: {error}")))
@@ -189,7 +189,7 @@ impl Capture {
         Ok(Self { socket, is_ipv4: own.is_ipv4() })
     }
 
-    /// Returns what has refused the connection from a local port.
+    /// Returns the kind of packet that has refused the connection from a local port.
     fn refusal(&self, port: u16) -> Refusal {
         let mut packet = [0; 128];
         while self.socket.recv(&mut packet).is_ok() {

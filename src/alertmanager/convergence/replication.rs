@@ -28,7 +28,7 @@ pub(super) struct Replication {
 }
 
 impl Replication {
-    /// Returns what each member lacks at the Unix time `now`.
+    /// Describes the entries that each member lacks at the Unix time `now`.
     ///
     /// `pass` streams the entries of all members, and returns false if a request has failed. The
     /// result is then `None`.

@@ -1,7 +1,7 @@
 //! Decides whether the tunnels can carry gossip, for `hushwire wait --tunnels`. It needs no member.
 //!
 //! [`super::port_probe`] tests the direction from this machine to each peer. The other direction
-//! is left to the periodic probes of the running hushwires, so the check waits for their results.
+//! is left to the daemons' periodic probes, so the check waits for their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::health::state::DaemonState;
 use crate::sys::parallel;
 use crate::tunnel::Trouble;
 
-/// The time within which a running hushwire notices a firewall: three egress probes, 5 s apart.
+/// The time within which the daemon detects a firewall: three egress probes, 5 s apart.
 const WATCH_TIME: Duration = Duration::from_secs(16);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -138,7 +138,7 @@ impl TunnelCheck {
         }
     }
 
-    /// Returns what the running hushwires have yet to confirm.
+    /// Returns the conditions that the daemons' reports and periodic probes have not confirmed yet.
     fn await_daemon_probes(
         &mut self,
         own: &Member,

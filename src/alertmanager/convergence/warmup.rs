@@ -50,7 +50,7 @@ pub(super) struct Local {
     pub(super) age: Option<Duration>,
 }
 
-/// The times for which a new Alertmanager does not notify.
+/// The delays after startup during which Alertmanager sends no notifications.
 #[derive(Clone, Copy)]
 pub(super) struct Timers {
     pub(super) settle: Duration,
@@ -105,7 +105,7 @@ impl Warmup {
         Self { resend, first_seen: HashMap::new(), api_closed_at: None }
     }
 
-    /// Returns what the members that have responded still wait for.
+    /// Returns the first unmet condition of each member that has responded.
     pub(super) fn pending(
         &mut self,
         now: f64,

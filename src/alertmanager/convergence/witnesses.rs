@@ -12,8 +12,8 @@ use crate::health::cluster::{PeerReport, is_connecting};
 /// The number of unanswered requests after which we stop waiting for a machine that has never
 /// reported.
 const MAX_REQUESTS: u32 = 3;
-/// The seconds for which a witness's tunnel to a machine must be down until that machine counts as
-/// off, even if its member is still listed. A stall or a restart takes less time.
+/// How many seconds a witness's tunnel to a machine must be down before that machine counts as
+/// powered off, even if its member is still listed. A stall or a restart takes less time.
 const OFF_THRESHOLD: f64 = 10.0;
 
 /// Remembers across polls which machines send reports, by their public keys.

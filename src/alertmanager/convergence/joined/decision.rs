@@ -1,6 +1,6 @@
 //! Decides from gathered facts whether the member has joined. Nothing here does I/O.
 //!
-//! The first [`Obstacle`] ends a poll, so their order in these functions is their precedence.
+//! The first [`Obstacle`] ends a poll, so the order of the checks sets the obstacles' precedence.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::state::DaemonState;
 use crate::health::status::PeerStatus;
 
-/// The reason for the check. Each reason tolerates other obstacles.
+/// The reason for the check. It determines which obstacles are tolerated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Tolerates nothing.
@@ -49,11 +49,11 @@ pub(super) struct Machines {
     reports: Cluster,
 }
 
-/// A machine that is either off, or cut off from this one.
+/// A machine that is either powered off, or unreachable from this machine.
 struct SilentPeer {
     member: Member,
     public_key: String,
-    /// The state of its tunnel, in words.
+    /// A description of the state of the tunnel to that machine.
     state: String,
 }
 
@@ -64,14 +64,14 @@ pub(super) struct MemberFacts {
     pub(super) responders: Vec<Responder>,
     /// The members whose gossip port has refused the connection.
     pub(super) closed: Vec<Member>,
-    /// For each of the others, what went wrong.
+    /// An error message for each remaining member.
     pub(super) unusable: Vec<String>,
     /// The listed members that have answered a ping at the address that they advertise, but not on
     /// the overlay.
     pub(super) live_elsewhere: Alive,
 }
 
-/// Makes the decisions, and remembers what one poll must not forget of the earlier ones.
+/// Evaluates each poll, and holds the state that carries over between polls.
 pub(super) struct Judge {
     purpose: Purpose,
     reporters: Reporters,
@@ -118,7 +118,7 @@ impl Judge {
         classify_machines(local.member, config, status, reports, &mut self.reporters)
     }
 
-    /// Decides whether the members are one cluster, and all of it is on the overlay's machines.
+    /// Decides whether the members form one cluster that runs only on the overlay's machines.
     pub(super) fn decide(
         &mut self,
         machines: Machines,
@@ -152,7 +152,7 @@ impl Judge {
             return Err(Obstacle::NotOneCluster { out_of_reach, splits, absent, is_any_closed });
         }
 
-        // A machine that looks off from here may only be cut off.
+        // A machine that appears to be powered off may only be unreachable from here.
         if let Some(message) = self.cut_off_problem(&machines, &responders, config, status) {
             return Err(Obstacle::CutOff(message));
         }
@@ -189,7 +189,7 @@ impl Judge {
         self.out_of_reach.iter().map(|(address, _)| *address).collect()
     }
 
-    /// Describes an unreachable machine that has shown a sign of life in this poll or the last.
+    /// Describes an unreachable machine that a witness has seen running in this poll or the last.
     fn cut_off_problem(
         &mut self,
         machines: &Machines,
@@ -211,8 +211,8 @@ impl Judge {
 }
 
 impl SilentPeer {
-    /// Returns a failure message if another machine, or its member, has a sign of life from this
-    /// unreachable machine.
+    /// Returns a failure message if another machine, or its member, has evidence that this
+    /// unreachable machine is running.
     fn cut_off_message(
         &self,
         witnesses: &[&Machine],
@@ -245,10 +245,10 @@ impl SilentPeer {
     }
 }
 
-/// Sorts the machines by the state of their tunnels.
+/// Classifies the machines by the state of their tunnels.
 ///
-/// A machine from which nothing has arrived may be off, and counts as absent. Any other broken
-/// tunnel is a failure.
+/// A machine from which we receive nothing may be powered off, and counts as absent. Any other
+/// broken tunnel is a failure.
 fn classify_machines(
     own: Member,
     config: &Config,

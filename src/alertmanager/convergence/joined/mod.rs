@@ -9,7 +9,7 @@
 //! in a new cluster and during a repair, the other members stay blocked until their turn comes.
 //!
 //! This file gathers the facts. [`decision`] judges them without I/O, and [`obstacle`] has the
-//! words for each outcome.
+//! message for each outcome.
 
 mod decision;
 mod obstacle;
@@ -111,7 +111,7 @@ impl JoinCheck {
             .map_err(|obstacle| obstacle.describe(config, &self.deployment))
     }
 
-    /// Takes two rounds, because only the first decision says which members can be queried.
+    /// Gathers facts in two rounds, because the first round decides which members can be queried.
     fn check(
         &mut self,
         config: &Config,
@@ -139,7 +139,7 @@ fn gather_local(
     status: &DaemonState,
 ) -> LocalFacts {
     let reports = match fetch_cluster(&status.interface.name) {
-        // An older daemon cannot query the other machines. The members then decide alone.
+        // An older daemon cannot query the other machines. Only the member lists count then.
         Err(ClientError::NotHushwire(_)) => Ok(Cluster::default()),
         reports => reports.map_err(|error| error.to_string()),
     };
@@ -151,8 +151,7 @@ fn gather_local(
     }
 }
 
-/// Queries the members on the overlay, and then pings those that they list but that have not
-/// answered there.
+/// Queries the members on the overlay. Then pings each listed member that has not answered there.
 fn gather_members(
     machines: &Machines,
     observed: &Observed,
@@ -173,7 +172,7 @@ fn gather_members(
             Err(error) => facts.unusable.push(describe(member, &error, label, timeout)),
         }
     }
-    // Spare the pings, which can take seconds, if the decision does not get that far.
+    // Skip the pings, which can take seconds, if the check will fail before it needs them.
     if !facts.unusable.is_empty() || facts.closed.contains(machines.own()) {
         return facts;
     }

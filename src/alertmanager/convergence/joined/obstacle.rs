@@ -1,4 +1,4 @@
-//! Each reason why a member has not joined, and its words.
+//! The reasons why a member has not joined, and their messages.
 
 use std::net::SocketAddr;
 
@@ -33,14 +33,14 @@ pub(super) enum Obstacle {
         /// The live members that do not answer on the overlay.
         out_of_reach: Vec<SocketAddr>,
         splits: Vec<String>,
-        /// The machines without a member, which may explain the rest.
+        /// The machines without a member, which may explain the other two fields.
         absent: Vec<String>,
-        /// True if one of those runs, and its gossip port is closed on the overlay.
+        /// True if an absent machine is running, but its gossip port is closed on the overlay.
         is_any_closed: bool,
     },
-    /// A machine runs, but this one cannot reach it.
+    /// Another machine is running, but this machine cannot reach it.
     CutOff(String),
-    /// Two members would both notify.
+    /// Two members have the same position in the notification order, so both would notify.
     SharedPosition(String),
     /// The daemon has not yet ruled out a firewall in front of the local gossip port.
     PortNotProbed { interface: String },

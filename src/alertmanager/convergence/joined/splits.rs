@@ -107,8 +107,8 @@ pub(super) fn unanswered(responders: &[Responder]) -> BTreeSet<&Identity> {
         .collect()
 }
 
-/// Returns why the responders are not one cluster of several members. The first one is the local
-/// member.
+/// Returns why the responders are not one cluster of several members. The first responder must be
+/// the local member.
 pub(super) fn splits(responders: &[Responder]) -> Vec<String> {
     let Some((local, others)) = responders.split_first() else { return Vec::new() };
     let alone = |member: &Responder| format!("{}'s Alertmanager runs alone", member.machine);
