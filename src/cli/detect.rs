@@ -22,7 +22,7 @@ pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deploym
         run()
     } else if let Some(pod) = pod {
         Deployment::Pod(pod)
-    } else if command.is_some_and(is_beside_run) {
+    } else if command.is_some_and(targets_run_process) {
         run()
     } else if is_in_sidecar(command) {
         Deployment::Sidecar
@@ -32,7 +32,7 @@ pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deploym
 }
 
 /// Returns true for a command that the operator has typed beside a `hushwire run`.
-fn is_beside_run(command: &Command) -> bool {
+fn targets_run_process(command: &Command) -> bool {
     match command {
         Command::Check(check) => RunProcess::find(check.file.path()).is_some(),
         Command::Doctor(doctor) => is_tunnel_of_run(&doctor.running),

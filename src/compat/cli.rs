@@ -27,7 +27,7 @@ pub struct CommandLine {
     /// The command with all its options.
     parsed: Option<commands::Command>,
     /// True if the parsed command is newer than [`Command`], which has no variant for it.
-    is_later_command: bool,
+    is_newer_command: bool,
 }
 
 impl CommandLine {
@@ -43,13 +43,13 @@ impl CommandLine {
     fn from_matches(matches: &ArgMatches, for_device: bool) -> Result<Self, clap::Error> {
         let parsed = Cli::from_arg_matches(matches)?.check(for_device)?.command;
         let arguments = Arguments::from_arg_matches(matches)?;
-        let is_later_command = parsed.is_some() && arguments.command.is_none();
-        Ok(Self { arguments, parsed, is_later_command })
+        let is_newer_command = parsed.is_some() && arguments.command.is_none();
+        Ok(Self { arguments, parsed, is_newer_command })
     }
 
     fn into_current(self) -> Cli {
         let Arguments { command, name, foreground } = self.arguments;
-        let command = match self.is_later_command {
+        let command = match self.is_newer_command {
             true => self.parsed,
             false => command.map(|command| command.into_current(self.parsed)),
         };

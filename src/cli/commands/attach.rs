@@ -159,7 +159,7 @@ fn attach_unit(
     guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let service = load(&arguments.unit)?;
+    let service = load_service(&arguments.unit)?;
     let path = arguments.file.path();
     let config =
         read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path))?;
@@ -170,16 +170,18 @@ fn attach_unit(
         no_restart: arguments.unit.no_restart,
         has_begun: attach::has_begun(&service),
     };
-    move_unit(arguments, request, &service, &config, guard, out).map_err(|failure| match failure {
-        Failure::Failed(text) if request.is_repeated() && attach::has_begun(&service) => {
-            Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
+    plan_and_apply(arguments, request, &service, &config, guard, out).map_err(|failure| {
+        match failure {
+            Failure::Failed(text) if request.is_repeated() && attach::has_begun(&service) => {
+                Failure::Failed(format!("{text}\n{}", rollback_advice(&service, &config)))
+            }
+            failure => failure,
         }
-        failure => failure,
     })
 }
 
 /// Puts a service on the overlay: gathers the facts, lets [`Request::plan`] decide, and acts.
-fn move_unit(
+fn plan_and_apply(
     arguments: &AttachArgs,
     request: Request,
     service: &Service,
@@ -188,7 +190,7 @@ fn move_unit(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let (facts, running) = gather(arguments, request, service, config)?;
+    let (facts, running) = gather_facts(arguments, request, service, config)?;
     let plan = request.plan(facts);
 
     if let Some(status) = &running {
@@ -200,12 +202,12 @@ fn move_unit(
         guard.begin_change();
     }
 
-    let former_record = record::read(service.name());
+    let previous_record = record::read(service.name());
     let mode = arguments.mode(running.as_deref(), config);
-    let (applied, joined) = carry_out(&plan, service, mode, config)?;
+    let (applied, joined) = apply_plan(&plan, service, mode, config)?;
 
     let has_changed = matches!(applied, Applied::Restarted { .. })
-        || record::read(service.name()) != former_record;
+        || record::read(service.name()) != previous_record;
     let text = describe_attached(service, applied, joined, arguments.migrate, config);
     print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
 
@@ -217,7 +219,7 @@ fn move_unit(
 
 /// Waits until the request's precondition holds. Returns the facts, and the state of the daemon if
 /// that runs.
-fn gather(
+fn gather_facts(
     arguments: &AttachArgs,
     request: Request,
     service: &Service,
@@ -268,7 +270,7 @@ fn gather(
 }
 
 /// Changes and restarts the service, and runs the plan's check of the cluster.
-fn carry_out(
+fn apply_plan(
     plan: &Plan,
     service: &Service,
     mode: Mode<'_>,
@@ -283,7 +285,7 @@ fn carry_out(
             Ok(())
         }
         ClusterCheck::NotSplit => {
-            rolling::wait_until_unsplit(name, config).map_err(io::Error::other)
+            rolling::wait_until_not_split(name, config).map_err(io::Error::other)
         }
         ClusterCheck::None | ClusterCheck::StillNotSplit => Ok(()),
     };
@@ -298,7 +300,7 @@ fn carry_out(
         }
     })?;
     if plan.cluster_check == ClusterCheck::StillNotSplit {
-        rolling::wait_until_unsplit(name, config).map_err(Failure::failed)?;
+        rolling::wait_until_not_split(name, config).map_err(Failure::failed)?;
     }
     Ok((applied, joined))
 }
@@ -339,7 +341,7 @@ fn describe_attached(
     let outcome = describe(service, &applied, state);
 
     match (applied, joined) {
-        (_, Some(joined)) => format!("{outcome}\n{joined}{}", conclusion(&joined)),
+        (_, Some(joined)) => format!("{outcome}\n{joined}{}", migration_done_note(&joined)),
         (Applied::Restarted { gossip: None, .. }, _) => format!(
             "restarted {}: it is attached, and runs alone until the overlay is up",
             service.name()
@@ -352,7 +354,7 @@ fn describe_attached(
 }
 
 /// Returns a further line if this member was the last of its live cluster to move.
-fn conclusion(joined: &Joined) -> &'static str {
+fn migration_done_note(joined: &Joined) -> &'static str {
     if !joined.outside.is_empty() {
         ""
     } else if joined.absent.is_empty() {
@@ -454,7 +456,7 @@ pub(super) fn detach(
 }
 
 fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Result<(), Failure> {
-    let service = load(&arguments.unit)?;
+    let service = load_service(&arguments.unit)?;
     let name = service.name();
     let (mode, state) = match arguments.restore {
         false => (Some(Mode::Alone), "detached, with its gossip port closed"),
@@ -505,7 +507,7 @@ fn strict_warning(unit: &str) -> Option<String> {
     ))
 }
 
-fn load(choice: &UnitChoice) -> Result<Service, Failure> {
+fn load_service(choice: &UnitChoice) -> Result<Service, Failure> {
     if !systemd::is_booted() {
         return Err(Failure::failed(
             "systemd does not run here; start Alertmanager through `hushwire exec`",
@@ -572,19 +574,19 @@ fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
 
     let mut text = String::new();
     if !joined.is_empty() {
-        text += &format!("\njoined: {}", names(&joined, config));
+        text += &format!("\njoined: {}", member_names(&joined, config));
     }
 
     let others = [apart, absent].concat();
     if !others.is_empty() {
         let advice = "once they are attached and running, run `hushwire doctor`";
-        text += &format!("\nnot joined yet: {}; {advice}", names(&others, config));
+        text += &format!("\nnot joined yet: {}; {advice}", member_names(&others, config));
     }
     text
 }
 
 /// Returns the names of members, or the address of a member without a name.
-fn names(members: &[SocketAddr], config: &Config) -> String {
+fn member_names(members: &[SocketAddr], config: &Config) -> String {
     let names = members.iter().map(|address| {
         let peer = config.peers.iter().find(|peer| config.address_of(peer) == Some(address.ip()));
         peer.and_then(|peer| peer.name.clone()).unwrap_or_else(|| address.to_string())

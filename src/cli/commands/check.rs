@@ -66,7 +66,7 @@ pub(crate) struct CheckArgs {
 }
 
 /// A configuration without errors.
-struct Valid {
+struct ValidConfig {
     config: Config,
     keys: Keys,
     /// The reasons why gossip may fail although the configuration is valid.
@@ -84,11 +84,12 @@ pub(super) fn run(
         return check_file(path, environment, deployment, out);
     }
 
-    let Valid { config, keys, risks } = validate(path, environment, deployment)?;
+    let ValidConfig { config, keys, risks } = validate(path, environment, deployment)?;
     risks.iter().for_each(|risk| warn(risk));
-    let place = place_of(path, &config);
+    let service_path = service_config_path(path, &config);
     let member = arguments.member.as_deref();
-    let report = check_report::report(&config, &keys, place, member, environment, deployment)?;
+    let report =
+        check_report::report(&config, &keys, service_path, member, environment, deployment)?;
     Ok(writeln!(out, "{report:#}")?)
 }
 
@@ -99,16 +100,16 @@ pub(super) fn check_file(
     deployment: &Deployment,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let Valid { config, keys, risks } = validate(path, environment, deployment)?;
-    let place = place_of(path, &config);
+    let ValidConfig { config, keys, risks } = validate(path, environment, deployment)?;
+    let service_path = service_config_path(path, &config);
     let verdict = match risks.is_empty() && config.allows_gossip() {
         true => "good",
         false => "valid, but gossip may fail with it",
     };
 
-    let running = Daemon { path: place, ..Daemon::of(&config) }.poll();
+    let running = Daemon { path: service_path, ..Daemon::of(&config) }.poll();
     let warnings = match &running {
-        Ok(running) => host_warnings(&config, place, running.as_ref(), deployment),
+        Ok(running) => host_warnings(&config, service_path, running.as_ref(), deployment),
         // hushwire runs but does not respond. Skip the conflicts, because its own interface and
         // ports would look like conflicts. Do not fail: the file is valid, and the caller may be
         // about to restart hushwire.
@@ -149,7 +150,7 @@ fn validate(
     path: &Path,
     environment: &Environment,
     deployment: &Deployment,
-) -> Result<Valid, Failure> {
+) -> Result<ValidConfig, Failure> {
     // The file may be a pipe, which can be read only once.
     let text = config::read(path);
     let is_invalid = text.as_ref().is_ok_and(|text| parser::parse_for_all(text, path).is_err());
@@ -176,8 +177,8 @@ fn validate(
         remark(warning);
     }
 
-    let place = place_of(path, &config);
-    let mut obstacles = sandbox::obstacles(place, &config.key_files.all);
+    let service_path = service_config_path(path, &config);
+    let mut obstacles = sandbox::obstacles(service_path, &config.key_files.all);
     let errors: Vec<_> = obstacles
         .extract_if(.., |obstacle| obstacle.is_certain)
         .map(|obstacle| obstacle.text)
@@ -186,21 +187,25 @@ fn validate(
         return Err(Failure::Configuration(errors.join("\n")));
     }
 
-    let mut risks = one_sided_settings(&config, &for_all, environment, deployment);
+    let mut risks = asymmetry_warnings(&config, &for_all, environment, deployment);
     risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
-    Ok(Valid { config, keys, risks })
+    Ok(ValidConfig { config, keys, risks })
 }
 
 /// Prints the warnings of `check` about the settings that `reload` has read. The daemon itself
 /// reports conflicts with the machine, and files that it cannot read.
-pub(super) fn warn_of_file(config: &Config, environment: &Environment, deployment: &Deployment) {
+pub(super) fn print_config_warnings(
+    config: &Config,
+    environment: &Environment,
+    deployment: &Deployment,
+) {
     config.warnings.iter().for_each(remark);
 
     // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
     let for_all =
         config::read(&config.path).and_then(|it| parser::parse_for_all(&it, &config.path));
     let mut warnings = for_all
-        .map(|for_all| one_sided_settings(config, &for_all, environment, deployment))
+        .map(|for_all| asymmetry_warnings(config, &for_all, environment, deployment))
         .unwrap_or_default();
     if !config.allows_gossip() {
         let cause = Cause::FilterBlocksGossip;
@@ -211,15 +216,15 @@ pub(super) fn warn_of_file(config: &Config, environment: &Environment, deploymen
     warnings.iter().for_each(|warning| warn(warning));
 }
 
-fn one_sided_settings(
+fn asymmetry_warnings(
     config: &Config,
     for_all: &Config,
     environment: &Environment,
     deployment: &Deployment,
 ) -> Vec<String> {
-    one_sided_key(config, for_all, environment, deployment)
+    asymmetric_key_warning(config, for_all, environment, deployment)
         .into_iter()
-        .chain(one_sided_filter(config, for_all))
+        .chain(asymmetric_filter_warning(config, for_all))
         .collect()
 }
 
@@ -231,14 +236,14 @@ fn warn(warning: &str) {
 /// on it.
 fn host_warnings(
     config: &Config,
-    place: &Path,
+    service_path: &Path,
     running: Option<&DaemonState>,
     deployment: &Deployment,
 ) -> Vec<String> {
     let conflicts = find_conflicts(config, running);
     let mut warnings: Vec<_> = conflicts.into_iter().map(|conflict| conflict.text).collect();
     warnings.extend(
-        missing_privilege(config, place, running.map(|running| &running.status))
+        privilege_error(config, service_path, running.map(|running| &running.status))
             .map(|error| error.describe(deployment)),
     );
     warnings.extend(strict::scope_warning(config, deployment));
@@ -271,13 +276,13 @@ fn parse(
 
     // For a configuration from standard input, the path does not tell which service will use it.
     // Parse it first, to go by its interface name.
-    let mut place = path;
+    let mut service_path = path;
     if path.starts_with("/dev") {
         let (config, _) = loader::parse(text, path, &environment, deployment)?;
-        place = place_of(path, &config);
+        service_path = service_config_path(path, &config);
     }
 
-    environment.service = load::service(place, deployment);
+    environment.service = load::service(service_path, deployment);
     loader::parse(text, path, &environment, deployment)
 }
 
@@ -285,7 +290,7 @@ fn parse(
 /// machine takes the key from the other machine's block.
 ///
 /// This is not an error, because the other machine may use a different configuration file.
-fn one_sided_key(
+fn asymmetric_key_warning(
     config: &Config,
     for_all: &Config,
     environment: &Environment,
@@ -346,7 +351,7 @@ fn read_preshared(
 
 /// Returns a warning if this machine allows gossip, but the rules that the others apply to it do
 /// not.
-fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
+fn asymmetric_filter_warning(config: &Config, for_all: &Config) -> Option<String> {
     let own = for_all.peers.get(config.interface.block?)?;
     let refused = config.gossip_refused_by(for_all.rules_for(own)?);
     let gossips =
@@ -363,27 +368,28 @@ fn one_sided_filter(config: &Config, for_all: &Config) -> Option<String> {
 
 /// Returns the error that hushwire would report because it lacks the capabilities to enter the
 /// configured network namespace.
-fn missing_privilege(
+fn privilege_error(
     config: &Config,
-    place: &Path,
+    service_path: &Path,
     running: Option<&Status>,
 ) -> Option<process::Error> {
     let given = match running {
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
-        None => Unit::find(place).and_then(|unit| unit.capabilities()),
+        None => Unit::find(service_path).and_then(|unit| unit.capabilities()),
     };
     netns_capabilities(config, &given?).err()
 }
 
 /// Returns the path at which the service will read a configuration. A configuration from standard
 /// input is taken to replace the default file, if both name the same interface.
-fn place_of<'a>(path: &'a Path, config: &Config) -> &'a Path {
-    let place = Path::new(DEFAULT_CONFIG);
+fn service_config_path<'a>(path: &'a Path, config: &Config) -> &'a Path {
+    let default_path = Path::new(DEFAULT_CONFIG);
     // A different interface name means that the input is for a second hushwire. If the default file
     // is missing, as on a new machine, compare with the default name.
-    let interface = config::interface_name(place).unwrap_or_else(|_| DEFAULT_NAME.to_owned());
+    let interface =
+        config::interface_name(default_path).unwrap_or_else(|_| DEFAULT_NAME.to_owned());
     let is_for_default = path.starts_with("/dev") && config.interface.name == interface;
-    if is_for_default { place } else { path }
+    if is_for_default { default_path } else { path }
 }
 
 fn summary(config: &Config, keys: &Keys, deployment: &Deployment) -> String {

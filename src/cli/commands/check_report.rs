@@ -23,12 +23,12 @@ use crate::process::unit::Unit;
 use crate::sys::accounts;
 use crate::text::shell;
 
-/// Returns the report for a valid configuration, which the service will read at `place`. `member`
-/// is a unit's name or `docker:NAME`.
+/// Returns the report for a valid configuration, which the service will read at `service_path`.
+/// `member` is a unit's name or `docker:NAME`.
 pub(super) fn report(
     config: &Config,
     keys: &Keys,
-    place: &Path,
+    service_path: &Path,
     member: Option<&str>,
     environment: &Environment,
     deployment: &Deployment,
@@ -36,10 +36,10 @@ pub(super) fn report(
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("--json needs root, to see every Alertmanager"));
     }
-    let config = &Config { path: place.to_owned(), ..config.clone() };
+    let config = &Config { path: service_path.to_owned(), ..config.clone() };
     // Check the daemon before the member: if the tunnel is stalled, no peer would answer through
     // it.
-    let daemon = daemon(config, keys, environment)?;
+    let daemon = daemon_state(config, keys, environment)?;
     let standing = Standing::observe(&target(member, config)?, config).map_err(|cause| {
         Failure::failed(format_args!("the state of this machine's member is unclear: {cause}"))
     })?;
@@ -52,11 +52,11 @@ pub(super) fn report(
         "strict": {
             "configured": config.is_strict(),
             "in_force": is_strict_in_force(config, environment),
-            "misses_member": uid.is_some_and(|uid| misses(&config.strict, uid)),
+            "misses_member": uid.is_some_and(|uid| strict_omits_uid(&config.strict, uid)),
         },
         "member": {
             "state": state,
-            "exception": exception.map(|exception| json!({"kind": kind(exception), "advice": exception.advice(&unit, deployment)})),
+            "exception": exception.map(|exception| json!({"kind": exception_kind(exception), "advice": exception.advice(&unit, deployment)})),
             "awaits_peers": awaits_peers,
             "peers_outside": peers_outside,
             "launcher": process.is_some_and(|process| process.launch_mode().is_some()),
@@ -82,7 +82,7 @@ fn target<'a>(member: Option<&'a str>, config: &Config) -> Result<Target<'a>, Fa
 /// keys, and otherwise "outdated".
 ///
 /// Automation does not reload a "stopped" daemon, so that result must be certain.
-fn daemon(
+fn daemon_state(
     config: &Config,
     keys: &Keys,
     environment: &Environment,
@@ -118,11 +118,11 @@ fn is_strict_in_force(config: &Config, environment: &Environment) -> bool {
 }
 
 /// Returns true if `strict` names users, but not this one.
-fn misses(strict: &Strict, uid: u32) -> bool {
+fn strict_omits_uid(strict: &Strict, uid: u32) -> bool {
     matches!(strict, Strict::Users(users) if users.iter().all(|user| accounts::uid(user) != Some(uid)))
 }
 
-fn kind(exception: Exception) -> &'static str {
+fn exception_kind(exception: Exception) -> &'static str {
     match exception {
         Exception::Tls => "tls",
         Exception::Proxy => "proxy",

@@ -19,7 +19,7 @@ use crate::process::unit::Unit;
 use crate::tunnel::PublicKey;
 
 /// How long a slow hushwire gets to answer. After this time, systemd's watchdog restarts it.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The hushwire of a configuration file, which need not be running.
@@ -48,19 +48,19 @@ impl<'a> Daemon<'a> {
         is_expected: impl Fn() -> bool,
     ) -> Result<Option<DaemonState>, ClientError> {
         let started = Instant::now();
-        let mut was_silent = false;
+        let mut was_unresponsive = false;
         loop {
             let polled = self.poll();
-            let is_late = started.elapsed() >= ANSWER_TIMEOUT;
+            let has_timed_out = started.elapsed() >= RESPONSE_TIMEOUT;
             match polled {
-                Err(ClientError::Silent(socket, _)) if is_late => {
-                    return Err(ClientError::Silent(socket, ANSWER_TIMEOUT));
+                Err(ClientError::Silent(socket, _)) if has_timed_out => {
+                    return Err(ClientError::Silent(socket, RESPONSE_TIMEOUT));
                 }
-                Err(ClientError::Silent(..)) => was_silent = true,
+                Err(ClientError::Silent(..)) => was_unresponsive = true,
                 // Keep waiting: a daemon that was unresponsive and is now gone is probably being
                 // restarted.
-                Ok(None) if !is_late && (was_silent || is_expected()) => {}
-                settled => return settled,
+                Ok(None) if !has_timed_out && (was_unresponsive || is_expected()) => {}
+                result => return result,
             }
             sleep(POLL_INTERVAL);
         }
@@ -70,14 +70,14 @@ impl<'a> Daemon<'a> {
     pub(super) fn poll(self) -> Result<Option<DaemonState>, ClientError> {
         // The file may have renamed the interface, so also try the name in the last good
         // configuration.
-        let former = config::interface_name(LastKnownGood::of(self.path, None).path()).ok();
-        let is_own = |name: &String| name == self.interface || Some(name) == former.as_ref();
+        let previous_name = config::interface_name(LastKnownGood::of(self.path, None).path()).ok();
+        let is_own = |name: &String| name == self.interface || Some(name) == previous_name.as_ref();
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = uapi::interfaces().partition(is_own);
 
         let mut outcome = Ok(None);
         for name in own.iter().chain(&others) {
             match fetch_state(name) {
-                Ok(state) if self.is(&state) => return Ok(Some(state)),
+                Ok(state) if self.uses_same_config(&state) => return Ok(Some(state)),
                 Err(error @ ClientError::Silent(..)) if is_own(name) => outcome = Err(error),
                 _ => {}
             }
@@ -85,7 +85,7 @@ impl<'a> Daemon<'a> {
         outcome
     }
 
-    fn is(self, state: &DaemonState) -> bool {
+    fn uses_same_config(self, state: &DaemonState) -> bool {
         state.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, self.path))
     }
 }

@@ -60,11 +60,11 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
             Ok(())
         }
         Ok(Fork::Background(mut process)) => {
-            let ended = process::run_bare(&options, || process.ready(environment.keep_output));
-            match ended {
+            let result = process::run_bare(&options, || process.ready(environment.keep_output));
+            match result {
                 // The foreground process is still waiting, and prints the error.
                 Err(error) if process.failed(&error.to_string()) => Ok(()),
-                ended => ended.map_err(Failure::failed),
+                result => result.map_err(Failure::failed),
             }
         }
         Err(error) => Err(Failure::failed(format_args!("cannot daemonize: {error}; try -f"))),

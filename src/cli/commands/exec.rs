@@ -111,8 +111,9 @@ pub(super) fn run(
     let variables: Vec<_> = std::env::vars_os().collect();
     let inherited = CommandEnvironment { search_path: &search_path, variables: &variables };
 
-    let own_words: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
-    let own_words = &own_words[..own_words.len().saturating_sub(arguments.command.len())];
+    let own_arguments: Vec<_> = std::env::args_os().filter(|word| word != "--dry-run").collect();
+    let own_arguments =
+        &own_arguments[..own_arguments.len().saturating_sub(arguments.command.len())];
 
     let config = arguments.file.path();
     let directories = match arguments.state_directory.as_deref() {
@@ -127,7 +128,7 @@ pub(super) fn run(
 
     let launcher = Launcher {
         invocation: Invocation::parse(&arguments.command, &inherited),
-        own_line: shell_line(own_words),
+        own_line: shell_line(own_arguments),
         sources: Sources {
             name: arguments.name.clone(),
             published: published.collect(),

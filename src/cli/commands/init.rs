@@ -80,11 +80,11 @@ pub(crate) struct InitArgs {
 impl InitArgs {
     /// Returns the name of this machine, which is empty if [`Self::validate`] fails.
     pub(crate) fn name(&self) -> String {
-        let of_host = || match &self.host.as_ref()?.host {
+        let from_host = || match &self.host.as_ref()?.host {
             Host::Name(host) => values::machine_name(host.split('.').next()?).ok(),
             Host::Address(_) => None,
         };
-        self.name.clone().or_else(of_host).unwrap_or_default()
+        self.name.clone().or_else(from_host).unwrap_or_default()
     }
 
     /// Returns the endpoints of this machine.
@@ -119,8 +119,8 @@ impl InitArgs {
             [("--address <ADDRESS>", &addresses), ("--endpoint <HOST:PORT>", &self.endpoint)];
 
         for (option, values) in options {
-            let mut earlier = HashSet::new();
-            if let Some(value) = values.iter().find(|value| !earlier.insert(*value)) {
+            let mut seen = HashSet::new();
+            if let Some(value) = values.iter().find(|value| !seen.insert(*value)) {
                 let problem = format!("invalid value '{value}' for '{option}': it is given twice");
                 return refuse(ErrorKind::ValueValidation, problem);
             }
@@ -159,7 +159,7 @@ pub(super) fn run(
     // The service may get its key from a secret store, and would ignore a new one.
     let name = Path::new("private.key");
     if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
-        return repeat(&existing, arguments, out);
+        return reprint_block(&existing, arguments, out);
     }
 
     let directory = parent_directory(config);
@@ -175,7 +175,7 @@ pub(super) fn run(
     let path = directory.join(name);
     let file = match KeyFile::write(&path, &key.to_base64()) {
         Ok(file) => file,
-        Err(NotWritten::Exists) => return repeat(&path, arguments, out),
+        Err(NotWritten::Exists) => return reprint_block(&path, arguments, out),
         Err(NotWritten::Failed(error)) => {
             return Err(Failure::failed(format_args!(
                 "cannot write {}: {error}; {as_root}choose another directory with --config",
@@ -240,7 +240,7 @@ fn comment(remark: &str) -> String {
 
 /// Prints the block of an existing key again, and then fails. If the user has repeated
 /// `init > FILE`, the shell has just emptied the file that held the block.
-fn repeat(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
+fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
     // Ignore errors here. The command fails anyway, and its message mentions the block only if the
     // block was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {

@@ -222,15 +222,15 @@ fn print_outcome(
 /// Returns the command that starts hushwire with a configuration file: its systemd service, if
 /// there is one.
 fn start_command(file: &Path) -> String {
-    start_command_by(file, "start")
+    start_command_with_verb(file, "start")
 }
 
 /// Returns the command that also starts the service after each boot.
 fn enable_command(file: &Path) -> String {
-    start_command_by(file, "enable --now")
+    start_command_with_verb(file, "enable --now")
 }
 
-fn start_command_by(file: &Path, verb: &str) -> String {
+fn start_command_with_verb(file: &Path, verb: &str) -> String {
     match Unit::find(file) {
         Some(unit) => format!("systemctl {verb} {}", unit.name),
         None if file != Path::new(DEFAULT_CONFIG) => {
@@ -245,7 +245,7 @@ fn start_command_by(file: &Path, verb: &str) -> String {
 }
 
 /// Returns the failure to reach hushwire, with its fix.
-fn unanswered(error: ClientError, running: &Running, deployment: &Deployment) -> Failure {
+fn unreachable_failure(error: ClientError, running: &Running, deployment: &Deployment) -> Failure {
     if let Some(text) = describe_stopped(&error, deployment) {
         return Failure::failed(text);
     }

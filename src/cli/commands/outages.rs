@@ -4,7 +4,7 @@ use std::io::Write;
 
 use jiff::tz::TimeZone;
 
-use super::{Failure, interface_name, unanswered};
+use super::{Failure, interface_name, unreachable_failure};
 use crate::cli::Running;
 use crate::cli::render::outages::{render, verdict};
 use crate::control::uapi::{fetch_outages, fetch_status};
@@ -38,8 +38,8 @@ pub(super) fn run(
     TimeArg::parse(given).map_err(invalid)?;
 
     let interface = interface_name(running)?;
-    let unanswered = |error| unanswered(error, running, deployment);
-    let now = fetch_status(&interface).map_err(unanswered)?.time as u64;
+    let to_failure = |error| unreachable_failure(error, running, deployment);
+    let now = fetch_status(&interface).map_err(to_failure)?.time as u64;
 
     // A container image has no zone files, so `TZ` may name a zone that cannot be found.
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
@@ -49,7 +49,7 @@ pub(super) fn run(
     let window = Window { from, to, at: last_second, is_current: to == now };
 
     let report = OutageReport::collect(window, |from, to| fetch_outages(&interface, from, to))
-        .map_err(unanswered)?;
+        .map_err(to_failure)?;
     let text = match as_json {
         true => serde_json::to_string_pretty(&report).map_err(Failure::failed)? + "\n",
         false if report.is_healthy => render(&report, window, &zone) + OTHER_CAUSES,

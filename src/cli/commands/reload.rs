@@ -12,7 +12,9 @@ use std::time::Duration;
 use clap::Args;
 
 use super::daemon::Daemon;
-use super::{Environment, Failure, check, interface_name, is_same_file, load, remark, unanswered};
+use super::{
+    Environment, Failure, check, interface_name, is_same_file, load, remark, unreachable_failure,
+};
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
@@ -59,9 +61,9 @@ pub(super) fn run(
     // The errors of the file are reported below.
     let interface = interface_name(&arguments.running).unwrap_or_default();
     let running = Daemon { path, interface: &interface }.state();
-    let renewed = Unit::find(path)
+    let unit_with_new_key = Unit::find(path)
         .filter(|unit| matches!(&running, Ok(Some(running)) if unit.has_new_key(running.pid)));
-    let loaded = match &renewed {
+    let loaded = match &unit_with_new_key {
         // Ignore the environment, which can point to systemd's outdated copies of the keys.
         Some(_) => check::load(path, &Environment::default(), deployment),
         None => {
@@ -69,7 +71,7 @@ pub(super) fn run(
         }
     };
     if loaded.is_err()
-        && has_errors_for_all(path)
+        && has_shared_errors(path)
         && let Ok(Some(running)) = &running
     {
         // Request the reload although the file is invalid, so that the daemon shows the refusal in
@@ -78,9 +80,9 @@ pub(super) fn run(
     }
     let (config, keys) = loaded?;
     let running = running.map_err(Failure::failed)?;
-    check::warn_of_file(&config, environment, deployment);
+    check::print_config_warnings(&config, environment, deployment);
 
-    if let Some(unit) = renewed {
+    if let Some(unit) = unit_with_new_key {
         writeln!(out, "{}.service restarts with the new key", unit.name)?;
         out.flush()?;
         let error = unit.restart();
@@ -88,32 +90,34 @@ pub(super) fn run(
     }
 
     // The file may have a new name for the interface.
-    let before = running_interface(&arguments.running, &config.interface.name, running);
-    let status = fetch_patiently(&before)
-        .map_err(|error| unanswered(error, &arguments.running, deployment))?;
-    let present = status.configuration.map(|configuration| configuration.path);
-    if let Some(present) = present.filter(|present| !is_same_file(present, path)) {
+    let old_name = running_interface(&arguments.running, &config.interface.name, running);
+    let status = fetch_with_retry(&old_name)
+        .map_err(|error| unreachable_failure(error, &arguments.running, deployment))?;
+    let running_path = status.configuration.map(|configuration| configuration.path);
+    if let Some(running_path) =
+        running_path.filter(|running_path| !is_same_file(running_path, path))
+    {
         return Err(Failure::failed(format_args!(
-            "the hushwire of {before} runs with {}, and {} is another file; use `--config {}`",
-            present.display(),
+            "the hushwire of {old_name} runs with {}, and {} is another file; use `--config {}`",
+            running_path.display(),
             path.display(),
-            shell::quote(&present)
+            shell::quote(&running_path)
         )));
     }
 
     // Look for a live cluster before the reload. Once `strict` is on, the members soon stop listing
     // each other.
     let pending = live_cluster::PendingWarning::start(&config, deployment);
-    let outcome = request_reload(&before).map_err(Failure::failed)?;
+    let outcome = request_reload(&old_name).map_err(Failure::failed)?;
     if let Some(warning) = pending.finish() {
         remark(format_args!("warning: {warning}"));
     }
 
     let name = match &outcome {
         ReloadOutcome::Done => &config.interface.name,
-        ReloadOutcome::Refused(_) => &before,
+        ReloadOutcome::Refused(_) => &old_name,
     };
-    if *name != before {
+    if *name != old_name {
         // `wg` needs a link to the renamed control socket. Inside the unit this fails, and the
         // unit's next `ExecReload=` creates the link.
         let _ = hooks::link_service_sockets(Path::new("/"));
@@ -150,7 +154,7 @@ fn print_problems(interface: &str, keys: &Keys, deployment: &Deployment) {
 
 /// Returns the status. Retries, because hushwire recreates a deleted control socket within half a
 /// second.
-fn fetch_patiently(interface: &str) -> Result<Status, ClientError> {
+fn fetch_with_retry(interface: &str) -> Result<Status, ClientError> {
     for _ in 0..10 {
         match fetch_status(interface) {
             Err(ClientError::NotRunning { .. }) => thread::sleep(Duration::from_millis(100)),
@@ -178,6 +182,6 @@ fn running_interface(
 }
 
 /// Returns true if a configuration file has errors for every machine, whatever its keys are.
-fn has_errors_for_all(path: &Path) -> bool {
+fn has_shared_errors(path: &Path) -> bool {
     config::read(path).and_then(|text| parser::parse_for_all(&text, path)).is_err()
 }

@@ -63,13 +63,13 @@ pub(super) fn check_joined(
     let netns = OverlayNetns::of(status, Some(config));
     let checked = netns.inside(|| check.poll(config, status, left));
     checked.unwrap_or_else(|error| match OverlayNetns::may_return(&error) {
-        true => Err(NotJoined::Yet(vec![cannot_enter(&error)])),
-        false => Err(NotJoined::Never(cannot_enter(&error))),
+        true => Err(NotJoined::Yet(vec![describe_netns_error(&error)])),
+        false => Err(NotJoined::Never(describe_netns_error(&error))),
     })
 }
 
 /// Returns the error for a process that cannot enter the namespace of the interface.
-pub(super) fn cannot_enter(error: &io::Error) -> String {
+pub(super) fn describe_netns_error(error: &io::Error) -> String {
     let reason = OverlayNetns::explain(error);
     format!("cannot query Alertmanager in the network namespace of the interface: {reason}")
 }
@@ -80,25 +80,26 @@ pub(super) fn cannot_enter(error: &io::Error) -> String {
 pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
     let name = service.name();
     let mut check = JoinCheck::before_move();
-    let mut left_when_seen = None;
+    let mut time_left_when_seen = None;
     let movable = retry(TUNNEL_TIMEOUT, |left| {
         let Some(cluster) =
             service.alertmanager().and_then(|process| LiveCluster::of(process, for_all))
         else {
             // The other members may have stopped for good, or only for a restart.
-            let is_gone = left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
+            let is_gone =
+                time_left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
             let cause = "its cluster has just gone, and a member may be restarting".to_owned();
             return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };
         };
 
         if !cluster.is_assumed {
-            left_when_seen = Some(left);
+            time_left_when_seen = Some(left);
         }
         match cluster.exception {
             Some(exception) => {
                 Err(NotJoined::Never(exception.advice(&shell::quote(name), &Deployment::Host)))
             }
-            None => check_with_running(&mut check, for_all, left).map(|_| true),
+            None => check_joined_via_daemon(&mut check, for_all, left).map(|_| true),
         }
     });
 
@@ -112,15 +113,15 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 /// Waits until the restarted member has joined. The error names the cause.
 pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
     let mut check = JoinCheck::before_rollback();
-    let mut has_met_member = false;
+    let mut has_seen_member = false;
     retry(JOIN_TIMEOUT, |left| {
         // First check only that the member lists another member, because the full check can take
         // longer than `ALONE_TIMEOUT`. Once is enough: if it looks alone later, it may only be
         // suspecting the others for a moment.
-        has_met_member =
-            has_met_member || Service::load(name).is_ok_and(|service| has_other_members(&service));
-        if has_met_member {
-            return check_with_running(&mut check, for_all, left);
+        has_seen_member =
+            has_seen_member || Service::load(name).is_ok_and(|service| has_other_members(&service));
+        if has_seen_member {
+            return check_joined_via_daemon(&mut check, for_all, left);
         }
 
         let cause = "it runs alone".to_owned();
@@ -169,7 +170,7 @@ fn first_to_answer(name: &str, config: &Config) -> Option<String> {
 }
 
 /// Waits until an attached member is in one cluster with all others that answer on the overlay.
-pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), String> {
+pub(super) fn wait_until_not_split(name: &str, for_all: &Config) -> Result<(), String> {
     let splits = |status: DaemonState| {
         let config = for_all.for_addresses(&status.interface.address);
         let process = Service::load(name).ok()?.alertmanager()?;
@@ -178,24 +179,24 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
         process.in_its_netns(|| find_splits(&members, &process.flags().label()))
     };
 
-    let mut most_running = 0;
-    let mut is_silent = false;
+    let mut max_running = 0;
+    let mut is_daemon_unresponsive = false;
     let checked = retry(JOIN_TIMEOUT, |left| {
         let status = Daemon::of(for_all).poll();
-        is_silent = status.is_err();
+        is_daemon_unresponsive = status.is_err();
         let status = status.map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
 
         let Splits { mut causes, running } = status.and_then(splits).unwrap_or_default();
-        most_running = most_running.max(running);
+        max_running = max_running.max(running);
         // Keep waiting if a member has stopped answering. It may only be restarting, which would
         // hide a split without fixing it.
-        if running < most_running && !left.is_zero() {
+        if running < max_running && !left.is_zero() {
             causes.push("a member has stopped answering".to_owned());
         }
         if causes.is_empty() { Ok(()) } else { Err(NotJoined::Yet(causes)) }
     });
     checked.map_err(|cause| {
-        if is_silent {
+        if is_daemon_unresponsive {
             return format!("{name} is on the overlay, but its cluster cannot be checked: {cause}");
         }
         format!(
@@ -205,7 +206,7 @@ pub(super) fn wait_until_unsplit(name: &str, for_all: &Config) -> Result<(), Str
     })
 }
 
-fn check_with_running(
+fn check_joined_via_daemon(
     check: &mut JoinCheck,
     for_all: &Config,
     left: Duration,

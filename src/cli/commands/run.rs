@@ -86,7 +86,7 @@ pub(super) fn run(
     let user = arguments.target_user()?;
     let mut launcher = arguments.launcher();
     supervisor::grant::run_as(&mut launcher, user.as_ref(), deployment);
-    let problem = missing_privilege(user.as_ref());
+    let problem = privilege_problem(user.as_ref());
 
     if arguments.command.last().is_some_and(|word| word == "--version") {
         if let Some(problem) = problem {
@@ -175,7 +175,7 @@ impl RunArgs {
 }
 
 /// Describes a missing privilege that neither the tunnel nor the launcher would report.
-fn missing_privilege(user: Option<&User>) -> Option<String> {
+fn privilege_problem(user: Option<&User>) -> Option<String> {
     let lacks = |name| sandbox::capabilities().iter().all(|held| held != name);
     match user {
         None if lacks("CAP_NET_ADMIN") => {

@@ -11,7 +11,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
-    Environment, Failure, describe_stopped, interface_name, remark, start_command, unanswered,
+    Environment, Failure, describe_stopped, interface_name, remark, start_command,
+    unreachable_failure,
 };
 use crate::alertmanager::live_cluster;
 use crate::cli::Running;
@@ -73,7 +74,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let interface = interface_name(&arguments.running)?;
     let status = fetch_state(&interface)
-        .map_err(|error| unanswered(error, &arguments.running, deployment))?;
+        .map_err(|error| unreachable_failure(error, &arguments.running, deployment))?;
     let text = format_status(&status, arguments, environment, deployment)?;
     if arguments.watch {
         return watch(text, &interface, arguments, environment, deployment, out);
@@ -203,13 +204,13 @@ fn local_warnings(
     let is_outside =
         kinds.any(|kind| matches!(kind, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
 
-    let fix = is_outside.then(|| outside_fix(status, deployment)).flatten();
+    let fix = is_outside.then(|| outside_overlay_fix(status, deployment)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }
 
 /// Returns how an Alertmanager outside the overlay gets onto it.
-fn outside_fix(status: &Status, deployment: &Deployment) -> Option<String> {
+fn outside_overlay_fix(status: &Status, deployment: &Deployment) -> Option<String> {
     // Elsewhere, the member may have the launcher already, and be between two deploys. The daemon's
     // warning points to `doctor`, which can tell.
     if !deployment.is_host() {

@@ -49,15 +49,15 @@ pub(super) fn run(
     let problems = [
         device.err().map(|error| overlay::Error::NoTunDevice(error).to_string()),
         overlay::has_firewall(&config.interface.name).err().map(|error| error.to_string()),
-        unwritable(Path::new(SOCKET_DIRECTORY), &format!("the tmpfs {RUN_TMPFS}")),
-        open_to_others(Path::new(SOCKET_DIRECTORY), deployment),
+        write_access_problem(Path::new(SOCKET_DIRECTORY), &format!("the tmpfs {RUN_TMPFS}")),
+        directory_mode_problem(Path::new(SOCKET_DIRECTORY), deployment),
         state
             .path()
             .parent()
-            .and_then(|directory| unwritable(directory, "a writable volume there")),
-        privileged_port(&config),
-        other_namespace(&config),
-        omitted_by_strict(&config, arguments.uid),
+            .and_then(|directory| write_access_problem(directory, "a writable volume there")),
+        privileged_port_problem(&config),
+        namespace_problem(&config),
+        strict_user_problem(&config, arguments.uid),
     ];
 
     let lines: Vec<_> =
@@ -66,20 +66,20 @@ pub(super) fn run(
 }
 
 /// Returns a problem if the tunnel could not create or write a directory. `mount` is the fix.
-fn unwritable(directory: &Path, mount: &str) -> Option<String> {
+fn write_access_problem(directory: &Path, mount: &str) -> Option<String> {
     let existing = directory.ancestors().find(|path| path.exists())?;
     let error = access(existing, Access::WRITE_OK).err()?;
     Some(format!("cannot write to {}: {error}; in a container, mount {mount}", directory.display()))
 }
 
 /// Returns a problem if other users may write to a directory, as they may to a tmpfs by default.
-fn open_to_others(directory: &Path, deployment: &Deployment) -> Option<String> {
+fn directory_mode_problem(directory: &Path, deployment: &Deployment) -> Option<String> {
     let is_open = directory.metadata().ok()?.mode() & 0o022 != 0;
     is_open.then(|| BindError::OpenDirectory(directory.to_owned()).describe(deployment))
 }
 
 /// Returns a problem if the tunnel lacks the capability to bind one of its ports.
-fn privileged_port(config: &Config) -> Option<String> {
+fn privileged_port_problem(config: &Config) -> Option<String> {
     if sandbox::capabilities().iter().any(|name| name == "CAP_NET_BIND_SERVICE") {
         return None;
     }
@@ -91,7 +91,7 @@ fn privileged_port(config: &Config) -> Option<String> {
 }
 
 /// Returns a problem if the interface would not be in Alertmanager's network namespace.
-fn other_namespace(config: &Config) -> Option<String> {
+fn namespace_problem(config: &Config) -> Option<String> {
     (config.docker_plugin || config.interface.netns.is_some()).then(|| {
         format!(
             "the interface would be in another network namespace; delete netns and plugin from \
@@ -101,7 +101,7 @@ fn other_namespace(config: &Config) -> Option<String> {
     })
 }
 
-fn omitted_by_strict(config: &Config, uid: u32) -> Option<String> {
+fn strict_user_problem(config: &Config, uid: u32) -> Option<String> {
     let Strict::Users(users) = &config.strict else { return None };
     users.iter().all(|user| accounts::uid(user) != Some(uid)).then(|| {
         format!(

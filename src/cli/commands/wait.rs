@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
 
-use super::rolling::{cannot_enter, check_joined};
+use super::rolling::{check_joined, describe_netns_error};
 use super::running_config::{Refreshed, RunningConfig};
-use super::{Environment, Failure, interface_name, remark, unanswered};
+use super::{Environment, Failure, interface_name, remark, unreachable_failure};
 use crate::alertmanager::convergence::joined::{JoinCheck, Joined, NotJoined};
 use crate::alertmanager::convergence::tunnels::TunnelCheck;
 use crate::alertmanager::convergence::{Convergence, Progress};
@@ -95,7 +95,7 @@ pub(crate) struct WaitArgs {
 
 impl WaitArgs {
     /// Returns the first given option that needs the configuration file.
-    fn option_with_file(&self) -> Option<&'static str> {
+    fn option_needing_config(&self) -> Option<&'static str> {
         [(self.tunnels, "--tunnels"), (self.joined, "--joined"), (self.cluster, "--cluster")]
             .into_iter()
             .find_map(|(is_given, option)| is_given.then_some(option))
@@ -131,11 +131,11 @@ pub(super) fn run(
         // a health check and must fail at once. The longer checks retry once they have seen the
         // daemon.
         let retries = arguments.timeout.is_some()
-            || has_found_daemon && arguments.option_with_file().is_some();
+            || has_found_daemon && arguments.option_needing_config().is_some();
         let status = match reply {
             Ok(status) => status,
             Err(error) if !retries || left().is_zero() => {
-                return Err(unanswered(error, &arguments.running, deployment));
+                return Err(unreachable_failure(error, &arguments.running, deployment));
             }
             Err(_) => {
                 sleep(INTERVAL.min(left()));
@@ -221,7 +221,8 @@ impl<'a> Checks<'a> {
         let start_delay = self.progress.start_delay;
         let missing = missing(status, arguments.peers);
         let mut next = Progress { missing, pause: INTERVAL, start_delay, ..Progress::default() };
-        let Some(option) = arguments.option_with_file().filter(|_| next.missing.is_empty()) else {
+        let Some(option) = arguments.option_needing_config().filter(|_| next.missing.is_empty())
+        else {
             self.tunnels.restart();
             self.progress = next;
             return Ok(());
@@ -314,10 +315,10 @@ fn in_overlay_netns(
     match OverlayNetns::of(status, Some(config)).inside(poll) {
         Ok(progress) => progress.map_err(Failure::failed),
         Err(error) if OverlayNetns::may_return(&error) => {
-            let missing = vec![cannot_enter(&error)];
+            let missing = vec![describe_netns_error(&error)];
             Ok(Progress { missing, pause: JOINED_INTERVAL, ..Progress::default() })
         }
-        Err(error) => Err(Failure::failed(cannot_enter(&error))),
+        Err(error) => Err(Failure::failed(describe_netns_error(&error))),
     }
 }
 
@@ -328,7 +329,7 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
         missing.push(format!("the interface is not up: {}", status.interface.detail));
     }
 
-    missing.extend(ignored_netns(status));
+    missing.extend(ignored_netns_problem(status));
 
     let (up, down): (Vec<_>, Vec<_>) = status.peers.iter().partition(|peer| peer.up);
     if up.len() < peers {
@@ -345,7 +346,7 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
 
 /// Returns a problem if the interface is on the host only because hushwire could not use this
 /// machine's `netns`.
-fn ignored_netns(status: &Status) -> Option<String> {
+fn ignored_netns_problem(status: &Status) -> Option<String> {
     let running = status.configuration.as_ref().filter(|running| !running.reload_successful)?;
     (status.interface.netns.is_none() && Netns::is_named_beside(&running.path)).then(|| {
         let file = Netns::path_beside(&running.path);

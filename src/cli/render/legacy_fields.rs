@@ -26,8 +26,8 @@ pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
     process["no_new_privileges"] = json!(true);
     process["no_core_dump"] = json!(true);
     value["rights"]["process"] = process;
-    let helper = status.parent.as_ref();
-    value["rights"]["helper"] = helper.map_or(
+    let parent = status.parent.as_ref();
+    value["rights"]["helper"] = parent.map_or(
         Value::Null,
         |parent| json!({ "pid": parent.pid, "capabilities": parent.capabilities }),
     );

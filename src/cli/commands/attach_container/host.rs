@@ -63,29 +63,29 @@ impl Host {
     /// `None`, the override in `hushwire.netns` is removed.
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
         // Read the previous container from the files too, because hushwire may not be running.
-        let former = self.own_netns().or_else(|| self.config.interface.netns.clone());
+        let previous = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
         let running = self.status().and_then(|state| state.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
-        let result = self.change(|transaction| {
+        let result = self.in_transaction(|transaction| {
             // Record the host's previous state before changing it. If this command is killed, the
             // next one can no longer observe that state.
-            record(transaction, may_restart)?;
-            if may_restart && former.as_ref() != wanted {
-                note_leaving(transaction, former.as_ref())?;
+            record_undo_steps(transaction, may_restart)?;
+            if may_restart && previous.as_ref() != wanted {
+                record_leaving(transaction, previous.as_ref())?;
             }
 
             transaction.write(Path::new(LAUNCHER), &fs::read("/proc/self/exe")?, 0o755)?;
-            let has_new_files = self.declare(transaction, netns)?;
+            let has_new_files = self.write_netns_files(transaction, netns)?;
 
             if may_restart {
-                let kept = self.status().filter(|state| {
+                let reusable = self.status().filter(|state| {
                     !has_new_files
                         && has_loaded(state, wanted)
                         && !has_old_key(state, &self.public_key, Some(&self.unit))
                 });
-                match kept {
+                match reusable {
                     None => transaction.restart().map_err(|error| self.with_log(&error))?,
                     // Unlike a restart, a reload keeps the tunnel up if the new file cannot work
                     // here.
@@ -108,10 +108,10 @@ impl Host {
         });
 
         match &result {
-            Ok(_) if may_restart => self.finish_leaving([former, unfinished], wanted),
+            Ok(_) if may_restart => self.finish_leaving([previous, unfinished], wanted),
             // hushwire may have entered the new container before the rollback.
             Err(_) if running != netns.map(Netns::to_string) => {
-                self.clean_up(netns, former.as_ref())
+                self.clean_up(netns, previous.as_ref())
             }
             _ => {}
         }
@@ -121,13 +121,13 @@ impl Host {
     /// Undoes [`Self::attach`], except for the launcher's copy.
     pub(super) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
         let unfinished = self.leaving();
-        let detached = self.change(|transaction| {
+        let detached = self.in_transaction(|transaction| {
             let path = transaction.state_file(RECORD);
             let record = fs::read_to_string(&path).unwrap_or_default();
             if may_restart {
-                note_leaving(transaction, self.own_netns().as_ref())?;
+                record_leaving(transaction, self.own_netns().as_ref())?;
             }
-            let has_new_files = self.declare(transaction, None)? || unfinished.is_some();
+            let has_new_files = self.write_netns_files(transaction, None)? || unfinished.is_some();
 
             // The restart also removes the container from the last good configuration.
             if has_new_files && may_restart && transaction.was_started() {
@@ -180,7 +180,7 @@ impl Host {
     }
 
     /// Runs `steps`, and undoes them if they fail.
-    fn change<T>(
+    fn in_transaction<T>(
         &self,
         steps: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
@@ -205,7 +205,7 @@ impl Host {
     }
 
     /// Writes or deletes `hushwire.netns` and the drop-in. Returns true if that has changed a file.
-    fn declare(
+    fn write_netns_files(
         &self,
         transaction: &mut Transaction<'_>,
         netns: Option<&Netns>,
@@ -229,9 +229,9 @@ impl Host {
 
         // Keep a file that already names this container, because it may have the operator's
         // comments. Likewise, keep an existing drop-in that works.
-        let kept = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
+        let existing = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
         let has_changed =
-            transaction.write(&file, &kept.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
+            transaction.write(&file, &existing.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
         let has_new_drop_in = !self.unit.may_enter_containers()
             && transaction.write(&drop_in, DROP_IN.as_bytes(), 0o644)?;
         Ok(has_changed || has_new_drop_in)
@@ -251,7 +251,7 @@ impl Host {
                 let error = io::Error::other("hushwire has not accepted its files");
                 return Err(self.with_log(&error));
             }
-            match missing_interface(&status, netns) {
+            match interface_problem(&status, netns) {
                 Some(reason) => problem = reason,
                 None => return Ok(()),
             }
@@ -319,7 +319,7 @@ pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
     Netns::parse(&fs::read_to_string(state_file(config, LEAVING)).ok()?, socket).ok()
 }
 
-fn note_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> io::Result<()> {
+fn record_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> io::Result<()> {
     let Some(netns) = netns else { return Ok(()) };
     let path = transaction.state_file(LEAVING);
     transaction.write(&path, netns.to_string().as_bytes(), 0o644).map(drop)
@@ -339,7 +339,7 @@ fn needs_reload(status: &DaemonState) -> bool {
 }
 
 /// Returns why the interface is not where it belongs. A container that does not run needs none.
-fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<String> {
+fn interface_problem(status: &DaemonState, netns: Option<&Netns>) -> Option<String> {
     let interface = &status.interface;
     let mut is_up = interface.attached;
 
@@ -365,7 +365,7 @@ fn missing_interface(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
 
 /// Records whether this `attach` will enable the service, start it, or install the firewall table,
 /// so that `detach` can undo that.
-fn record(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
+fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
     let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();
     let was_stopped = will_start && !transaction.was_started();

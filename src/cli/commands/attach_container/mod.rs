@@ -74,9 +74,9 @@ pub(super) fn attach(
     guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let host = load(request.config, environment)?;
+    let host = load_host(request.config, environment)?;
     let config = &host.config;
-    let wanted = parse(request.target, config)?;
+    let wanted = parse_container(request.target, config)?;
     if !request.force {
         refuse_unusable_socket(&host)?;
     }
@@ -86,13 +86,13 @@ pub(super) fn attach(
     let found = docker.selected(&wanted.which).map_err(no_docker)?.map(Inspected::new);
     let running = container::name_running(&container::find_all(&docker).map_err(refusal)?);
     if !request.force {
-        refuse_harm(&host, &wanted, found.as_ref(), running.as_deref())?;
+        refuse_unsafe_attach(&host, &wanted, found.as_ref(), running.as_deref())?;
     }
 
     let is_on_host = found.as_ref().is_some_and(|container| container.details.is_on_host_network());
     let netns = (!is_on_host).then_some(Netns::Container(wanted));
     if netns.is_some() {
-        refuse_other_user(&host.unit)?;
+        refuse_dynamic_user_sibling(&host.unit)?;
     }
 
     guard.begin_change();
@@ -129,10 +129,10 @@ pub(super) fn detach(
     guard: &Guard,
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
-    let host = load(&config_with(target), environment)?;
+    let host = load_host(&config_path_for(target), environment)?;
     let config = &host.config;
     let unit = &host.unit.name;
-    let wanted = parse(target, config)?;
+    let wanted = parse_container(target, config)?;
     let netns = Netns::Container(wanted.clone());
 
     if let Some(followed) = host.own_netns().filter(|own| *own != netns) {
@@ -155,7 +155,7 @@ pub(super) fn detach(
         }
     }
 
-    refuse_stranding(config)?;
+    refuse_unsafe_detach(config)?;
 
     guard.begin_change();
     let detached = host.detach(&netns, !no_restart).map_err(|error| {
@@ -213,7 +213,7 @@ pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failur
 }
 
 /// Loads hushwire's service and its configuration. Fails if the service cannot follow a container.
-fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
+fn load_host(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("only root can change hushwire's service"));
     }
@@ -241,7 +241,7 @@ fn load(path: &Path, environment: &Environment) -> Result<Host, Failure> {
 }
 
 /// Returns the configuration file whose `.netns` file names `target`, or else the default file.
-fn config_with(target: &str) -> PathBuf {
+fn config_path_for(target: &str) -> PathBuf {
     let socket = Path::new(DOCKER_SOCKET);
     let wanted = Netns::parse(target, socket).ok();
     let files =
@@ -254,7 +254,7 @@ fn config_with(target: &str) -> PathBuf {
     found.unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
-fn parse(target: &str, config: &Config) -> Result<Container, Failure> {
+fn parse_container(target: &str, config: &Config) -> Result<Container, Failure> {
     match Netns::parse(target, &config.docker_socket) {
         Ok(Netns::Container(container)) => Ok(container),
         _ => Err(refusal(format_args!(
@@ -265,24 +265,25 @@ fn parse(target: &str, config: &Config) -> Result<Container, Failure> {
 
 /// Fails if following this container would cut a member off from its cluster, or is an obvious
 /// mistake.
-fn refuse_harm(
+fn refuse_unsafe_attach(
     host: &Host,
     wanted: &Container,
     found: Option<&Inspected>,
     running: Option<&str>,
 ) -> Result<(), Failure> {
-    let first = found
+    let main_process = found
         .and_then(|container| container.details.pid())
         .map(|pid| Process { pid: pid.cast_unsigned() });
     let is_on_host = found.is_some_and(|container| container.details.is_on_host_network());
     let gets_interface = |process: &Process| {
-        first.is_some_and(|first| process.shares_netns(first))
+        main_process.is_some_and(|main| process.shares_netns(main))
             || is_on_host && process.is_in_this_namespace()
     };
     let running = running.map(|running| format!(". {running}")).unwrap_or_default();
 
-    let member = Member::find(&host.config)?
-        .filter(|member| member.needs_overlay || member.has_overlay_address || member.is_silent);
+    let member = Member::find(&host.config)?.filter(|member| {
+        member.needs_overlay || member.has_overlay_address || member.is_unresponsive
+    });
     if let Some(member) = member.filter(|member| !gets_interface(&member.process)) {
         let target = match found {
             Some(container) => format!("container {}", container.details.name()),
@@ -317,12 +318,12 @@ fn refuse_harm(
     // lists outside the overlay is already cut off or gone.
     let has_strict =
         || matches!(overlay::installed_strict(&host.config.interface.name), Ok(Some(_)));
-    let would_be_cut = |process: &Process| {
+    let would_be_cut_off = |process: &Process| {
         let has_moved = process.launch_mode() == Some(LaunchMode::Overlay);
         !(has_moved && process.in_its_netns(has_strict) == Some(true))
             && LiveCluster::of(*process, &host.config).is_some()
     };
-    if host.config.is_strict() && inside.iter().any(would_be_cut) {
+    if host.config.is_strict() && inside.iter().any(would_be_cut_off) {
         return Err(refusal(format_args!(
             "container {name} is in a live cluster, and strict would cut it off. Leave strict out of the file until \
              all members have moved: see \"Migrate a live cluster\" in {DOCKER_MIGRATION_PAGE}"
@@ -379,29 +380,29 @@ fn rootless_note() -> String {
 }
 
 /// Fails if the member depends on the interface, or on the firewall table.
-fn refuse_stranding(config: &Config) -> Result<(), Failure> {
+fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
     let Some(member) = Member::find(config)? else { return Ok(()) };
-    let harm = if member.needs_overlay {
+    let reason = if member.needs_overlay {
         "is in a cluster that gossips over the overlay, and would page on its own without it"
     } else if member.has_overlay_address && member.process.other_container().is_some() {
         // The member is alone for now, but keeps dialling its peers. Without the overlay, that
         // traffic would take the default route.
         "runs on the overlay, and would dial its peers in plaintext without it"
-    } else if member.is_silent {
+    } else if member.is_unresponsive {
         "does not answer, so its cluster may still gossip over the overlay"
     } else {
         return Ok(());
     };
 
     Err(refusal(format_args!(
-        "{} {harm}. First deploy the old file on all machines, two minutes apart, or stop this member",
+        "{} {reason}. First deploy the old file on all machines, two minutes apart, or stop this member",
         member.process.describe()
     )))
 }
 
 /// Fails if another running instance of hushwire has a dynamic user. The drop-in runs our service
 /// as root, which would take over the directories that both share.
-fn refuse_other_user(unit: &Unit) -> Result<(), Failure> {
+fn refuse_dynamic_user_sibling(unit: &Unit) -> Result<(), Failure> {
     match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
         Some(sibling) => Err(refusal(format_args!(
             "a container needs {}.service to run as root, and {1}.service shares its directories. First give that \
@@ -420,7 +421,7 @@ struct Member {
     /// True if the member listens on the overlay address itself, rather than on all addresses.
     has_overlay_address: bool,
     /// True if the member accepts a connection, but does not send its member list in time.
-    is_silent: bool,
+    is_unresponsive: bool,
 }
 
 impl Member {
@@ -428,25 +429,25 @@ impl Member {
     /// that address and may be in a cluster.
     fn find(config: &Config) -> Result<Option<Self>, Failure> {
         let running = Daemon::of(config).state().map_err(refusal)?;
-        Ok(Self::beside(running.as_deref(), config))
+        Ok(Self::detect(running.as_deref(), config))
     }
 
-    fn beside(running: Option<&Status>, config: &Config) -> Option<Self> {
+    fn detect(running: Option<&Status>, config: &Config) -> Option<Self> {
         let own = SocketAddr::new(config.own_address()?, config.gossip_port());
         let observe = || {
             let observed = Observed::at(&[own.ip()], own.port());
             let members = observed.members(&observed.label().unwrap_or_default());
-            let is_silent = matches!(members, Err(memberlist::Error::Timeout(_)));
+            let is_unresponsive = matches!(members, Err(memberlist::Error::Timeout(_)));
             let members = members.unwrap_or_default();
             let has_moved = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
             let has_overlay_address = observed.gossip == Some(own);
-            let is_member = has_overlay_address || members.len() > 1 || is_silent;
+            let is_member = has_overlay_address || members.len() > 1 || is_unresponsive;
             let process = observed.process.filter(|_| is_member)?;
             Some(Self {
                 process,
                 needs_overlay: members.len() > 1 && has_moved,
                 has_overlay_address,
-                is_silent,
+                is_unresponsive,
             })
         };
 
@@ -464,7 +465,7 @@ impl Member {
                     process,
                     needs_overlay: false,
                     has_overlay_address: true,
-                    is_silent: false,
+                    is_unresponsive: false,
                 })
             }
         }
@@ -543,13 +544,13 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
     let order = if is_migrating {
         format!("{NOT_YET} {MIGRATION_ORDER}")
     } else {
-        order(request, config, container)
+        deploy_order(request, config, container)
     };
     format!("\n{lines}{}\n", wrap::lines(&order))
 }
 
 /// Returns when to deploy a changed container, so that its cluster does not split.
-fn order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+fn deploy_order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
         "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
