@@ -89,7 +89,7 @@ fn remove_key_copies(unit: &str) -> io::Result<()> {
 /// systemd would not move /run/wireguard back, because the unit no longer names it, and old
 /// versions of systemd move nothing back. After a rollback, systemd makes the directories private
 /// again by itself.
-pub(crate) fn leave_private_directories() -> io::Result<()> {
+pub(crate) fn migrate_private_directories() -> io::Result<()> {
     for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
         let public = Path::new(parent).join(name);
         let private = Path::new(parent).join("private").join(name);

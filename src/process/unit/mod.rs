@@ -142,8 +142,8 @@ impl Unit {
         // Read the credentials through the service's own root. For `systemctl reload`, systemd
         // creates fresh copies that only the reload command sees.
         let unit = format!("{}.service", self.name);
-        let of_systemd = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
-        let mut all = [key_copies(&unit), of_systemd].into_iter();
+        let systemd_copies = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
+        let mut all = [key_copies(&unit), systemd_copies].into_iter();
         let Some(copies) = all.find(|copies| copies.exists()) else { return false };
         let is_new = |(name, source): &(PathBuf, PathBuf)| {
             // A deleted key file does not count as new: the service keeps its copy until the next

@@ -27,16 +27,16 @@ pub(crate) type Warn = fn(&dyn Display);
 /// Migrates the directories of older versions, warns of their containers, and updates the scripts
 /// of attached services.
 pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
-    if let Err(error) = hooks::leave_private_directories() {
+    if let Err(error) = hooks::migrate_private_directories() {
         warn(&error);
     }
-    warn_of_earlier_containers(warn);
+    warn_of_bad_volumes_from(warn);
     record::update_scripts()
 }
 
 /// Warns about containers with a broken `--volumes-from`, which the Docker guides of 0.6 and 0.7
 /// have created, and says how to repair them.
-fn warn_of_earlier_containers(warn: Warn) {
+fn warn_of_bad_volumes_from(warn: Warn) {
     if !container::is_host()
         || !Path::new(DOCKER_DATA).exists() && !Path::new(DOCKER_SOCKET).exists()
     {
@@ -112,7 +112,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     // Restart the containers so that they forget their peers. Once the firewall is gone, they would
     // send gossip for those peers to the default route, unencrypted.
     for (engine, container) in plan.containers() {
-        warn(&restart_container::alone(engine, &container));
+        warn(&restart_container::without_cluster(engine, &container));
     }
     Ok(())
 }

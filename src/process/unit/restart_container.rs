@@ -20,7 +20,7 @@ const MAX_STOP_SECONDS: u32 = 35;
 
 /// Restarts a container whose launcher has no overlay address, and returns the outcome for the
 /// operator.
-pub(super) fn alone(engine: &str, id: &str) -> String {
+pub(super) fn without_cluster(engine: &str, id: &str) -> String {
     let details = inspect(engine, id).ok();
     let name = details.as_ref().map_or(id, Details::name);
     let unit = details.as_ref().and_then(Details::podman_unit).filter(|unit| is_active(unit));

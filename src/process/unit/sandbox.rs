@@ -49,10 +49,10 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
 pub(crate) fn socket_obstacle(unit: &Unit, socket: &Path) -> Option<String> {
     let paths = [socket.to_owned(), socket.canonicalize().ok()?];
     let denied = || {
-        let part = denied_part(unit, "root", &paths)?;
-        Some(format!("{} belongs to another user", part.display()))
+        let ancestor = denied_ancestor(unit, "root", &paths)?;
+        Some(format!("{} belongs to another user", ancestor.display()))
     };
-    hidden(unit, &paths).or_else(|| in_private_tmp(unit, &paths)).or_else(denied)
+    why_hidden(unit, &paths).or_else(|| why_hidden_by_private_tmp(unit, &paths)).or_else(denied)
 }
 
 fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
@@ -65,28 +65,30 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
         is_certain,
     };
     let with_fix = |reason| format!("{reason}; move the file to /etc/hushwire");
-    match hidden(unit, &paths).map(with_fix).or_else(|| denied_by_mode(unit, &paths)) {
+    match why_hidden(unit, &paths).map(with_fix).or_else(|| why_denied_by_mode(unit, &paths)) {
         Some(reason) => Some(obstacle(reason, true)),
-        None => in_private_tmp(unit, &paths).map(|reason| obstacle(with_fix(reason), false)),
+        None => {
+            why_hidden_by_private_tmp(unit, &paths).map(|reason| obstacle(with_fix(reason), false))
+        }
     }
 }
 
 /// Returns the unit setting that hides a file. `paths` are the file's given path and its canonical
 /// path.
-fn hidden(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
+fn why_hidden(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let inaccessible = listed_paths(unit, "InaccessiblePaths");
     let inaccessible: Vec<_> = inaccessible.iter().map(String::as_str).collect();
-    hidden_by(unit, "ProtectHome", &HOME_DIRECTORIES, paths)
+    why_hidden_by(unit, "ProtectHome", &HOME_DIRECTORIES, paths)
         .filter(|_| is_on(unit, "ProtectHome"))
-        .or_else(|| hidden_by(unit, "InaccessiblePaths", &inaccessible, paths))
+        .or_else(|| why_hidden_by(unit, "InaccessiblePaths", &inaccessible, paths))
 }
 
-fn in_private_tmp(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
-    hidden_by(unit, "PrivateTmp", &TEMPORARY_DIRECTORIES, paths)
+fn why_hidden_by_private_tmp(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
+    why_hidden_by(unit, "PrivateTmp", &TEMPORARY_DIRECTORIES, paths)
         .filter(|_| is_on(unit, "PrivateTmp"))
 }
 
-fn hidden_by(
+fn why_hidden_by(
     unit: &Unit,
     setting: &str,
     directories: &[&str],
@@ -121,7 +123,7 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 ///
 /// An obstacle makes `check` fail, so access counts as allowed if it cannot be tested. Only root
 /// can test it.
-fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
+fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
     let overrides_modes =
@@ -129,20 +131,20 @@ fn denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     if unit.capabilities().map_or_else(|| accounts::uid(user) == Some(0), overrides_modes) {
         return None;
     }
-    let part = denied_part(unit, user, paths)?;
+    let ancestor = denied_ancestor(unit, user, paths)?;
     Some(format!(
         "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
-        part.display()
+        ancestor.display()
     ))
 }
 
 /// Returns the file or directory whose mode denies access to a user without capabilities.
-fn denied_part(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
+fn denied_ancestor(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
     // Report the topmost denied ancestor, and try the canonical path first. Everything below that
     // ancestor is denied too, as is each symbolic link to it.
     let denied = |path: &Path| {
-        path.ancestors().filter(|part| ids.is_denied(part)).last().map(Path::to_owned)
+        path.ancestors().filter(|ancestor| ids.is_denied(ancestor)).last().map(Path::to_owned)
     };
     denied(real).or_else(|| denied(named))
 }

@@ -80,8 +80,8 @@ impl<'a> Transaction<'a> {
     }
 
     /// Returns the path of a file beside the last good configuration.
-    pub(crate) fn state_file(&self, ending: &str) -> PathBuf {
-        state_file(self.config, ending)
+    pub(crate) fn state_file(&self, suffix: &str) -> PathBuf {
+        state_file(self.config, suffix)
     }
 
     /// Gives a file this content and mode. Returns false if it has both already.
@@ -120,7 +120,7 @@ impl<'a> Transaction<'a> {
     /// Restarts the service with its present files.
     pub(crate) fn restart(&mut self) -> io::Result<()> {
         if !self.was_started() {
-            for path in STATE_FILES.map(|ending| self.state_file(ending)) {
+            for path in STATE_FILES.map(|suffix| self.state_file(suffix)) {
                 self.change(&path, || Ok(()))?;
             }
         }
@@ -193,9 +193,9 @@ impl<'a> Transaction<'a> {
 }
 
 /// Returns the path of a file beside the last good copy of a configuration.
-pub(crate) fn state_file(config: &Path, ending: &str) -> PathBuf {
+pub(crate) fn state_file(config: &Path, suffix: &str) -> PathBuf {
     let mut path = OsString::from(LastKnownGood::of(config, None).path());
-    path.push(ending);
+    path.push(suffix);
     path.into()
 }
 
