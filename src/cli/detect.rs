@@ -11,8 +11,8 @@ use crate::alertmanager::observe::run_process::RunProcess;
 use crate::control::uapi::fetch_state_within;
 use crate::deployment::{Deployment, Pod, RUN_VARIABLE, platform};
 
-/// The time for a daemon to name its file. It is short, because a frozen daemon would delay the
-/// command's own timeout.
+/// The timeout for asking a daemon for its configuration file. It is short, because a frozen daemon
+/// would delay the command's own timeout.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the deployment in which a command runs. `pod` is the Kubernetes pod of this process.
@@ -31,7 +31,7 @@ pub(crate) fn deployment(command: Option<&Command>, pod: Option<Pod>) -> Deploym
     }
 }
 
-/// Returns true for a command that the operator has typed beside a `hushwire run`.
+/// Returns true if a command addresses a tunnel that `hushwire run` supervises.
 fn targets_run_process(command: &Command) -> bool {
     match command {
         Command::Check(check) => RunProcess::find(check.file.path()).is_some(),
@@ -43,8 +43,8 @@ fn targets_run_process(command: &Command) -> bool {
     }
 }
 
-/// Returns true if a `hushwire run` has the file of the daemon that a command addresses. A host can
-/// have a service for another cluster beside it.
+/// Returns true if a `hushwire run` uses the same configuration file as the addressed daemon. The
+/// same host may also run a hushwire service for another cluster.
 fn is_tunnel_of_run(running: &Running) -> bool {
     if RunProcess::all_here().next().is_none() {
         return false;

@@ -1,4 +1,4 @@
-//! Reads the environment variables that the commands get as arguments.
+//! Reads the environment variables into an [`Environment`], which is passed to the commands.
 
 use std::path::PathBuf;
 

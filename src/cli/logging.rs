@@ -13,7 +13,7 @@ use super::LogLevel;
 use super::variables::{text, variable};
 use crate::sys::{journal, log};
 
-/// Starts the log on standard error, at the level of the argument, else of `$LOG_LEVEL`, else
+/// Starts the log on standard error, with the level from `argument`, else from `$LOG_LEVEL`, else
 /// `info`.
 pub(super) fn start(argument: Option<LogLevel>) {
     let given = text("LOG_LEVEL");
@@ -44,7 +44,8 @@ pub(super) fn start(argument: Option<LogLevel>) {
         && known.is_none()
         && let Some(given) = given
     {
-        // Only warn: a platform may set `LOG_LEVEL` for all its programs, which know other levels.
+        // Only warn: a platform may set `LOG_LEVEL` for all its programs, and those may have other
+        // level names.
         tracing::warn!(
             given,
             allowed = "silent, error, warn, info, debug, trace",

@@ -8,7 +8,7 @@ use clap::CommandFactory;
 
 use super::Cli;
 
-/// Commands of other programs, each with a hint to the command of hushwire.
+/// Commands of other programs, each with a hint at hushwire's equivalent.
 const FOREIGN_COMMANDS: [(&[&str], &str); 9] = [
     (&["version"], "did you mean '--version'?"),
     (&["start"], "did you mean 'up'?"),
@@ -35,8 +35,8 @@ pub(super) fn hint(name: &str) -> Option<String> {
     }
 }
 
-/// Returns the most similar command: one typing error away, or two if it has more than four
-/// letters.
+/// Returns the most similar command: within an edit distance of 1, or 2 if the command has more
+/// than four letters.
 fn similar_command(name: &str) -> Option<String> {
     let similar = commands()
         .map(|command| (strsim::osa_distance(name, &command), command))
@@ -46,8 +46,8 @@ fn similar_command(name: &str) -> Option<String> {
 
 /// Returns the commands that an interface's name must not resemble.
 ///
-/// `run` is not among them, because `tun`, `run0` and `run` itself were valid names before it
-/// existed.
+/// `run` is not among them, because `tun`, `run0` and `run` itself were valid names before that
+/// command existed.
 fn commands() -> impl Iterator<Item = String> {
     let commands = Cli::command();
     let names: Vec<_> =

@@ -2,7 +2,7 @@
 //! [`commands`].
 //!
 //! The documentation of these types is the help text, which fits 80 columns. Values are parsed by
-//! the rules of the configuration, so that a command never gets an invalid one.
+//! the rules of the configuration, so that a command never gets an invalid value.
 
 pub mod commands;
 pub(crate) mod detect;
@@ -72,7 +72,7 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// Returns the words to parse for a command line, which begins with the program's name.
+    /// Returns the arguments to pass to clap. `line` begins with the program's name.
     ///
     /// `run` is a command, but up to version 0.11 it was a valid interface name. It still means the
     /// interface in `hushwire run --foreground`, and if `wg-quick` calls `hushwire run`.

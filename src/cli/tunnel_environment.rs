@@ -1,5 +1,6 @@
-//! The variables that `hushwire run` passes to the tunnel. Any other is Alertmanager's, and may
-//! hold a receiver's token. So are the variables of a service manager, such as `NOTIFY_SOCKET`.
+//! The variables that `hushwire run` passes to the tunnel. All other variables belong to
+//! Alertmanager, and may hold a receiver's token. A service manager's variables, such as
+//! `NOTIFY_SOCKET`, also go only to Alertmanager.
 
 use std::ffi::OsString;
 
@@ -15,7 +16,7 @@ const TUNNEL_VARIABLES: &[&str] = &[
     "POD_NAMESPACE",
     "RUST_BACKTRACE",
     "STATE_DIRECTORY",
-    // The start of `getent`, which resolves hosts and users.
+    // For running `getent`, which resolves hosts and users.
     "LANG",
     "LC_ALL",
     "LC_CTYPE",
@@ -32,7 +33,7 @@ const TUNNEL_VARIABLES: &[&str] = &[
     "RESOLV_REORDER",
     "RES_OPTIONS",
 ];
-/// The same for the settings of nss-resolve(8) and nss_wrapper(1).
+/// The prefixes of further variables that the tunnel gets, for nss-resolve(8) and nss_wrapper(1).
 const TUNNEL_PREFIXES: [&str; 2] = ["SYSTEMD_NSS_", "NSS_WRAPPER_"];
 
 /// Returns the part of this process's environment that the tunnel of `hushwire run` gets.

@@ -1,6 +1,6 @@
 //! `hushwire alertmanager-flags`: prints the cluster flags for the Alertmanager of this machine.
 //!
-//! The flags have overlay addresses, never host names, which resolve to the underlay.
+//! The flags contain overlay addresses, never host names, which resolve to the underlay.
 //! `--cluster.peer-name` is printed only on request, because Alertmanager before 0.30 exits with an
 //! error when it gets this flag.
 

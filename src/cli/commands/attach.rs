@@ -217,8 +217,8 @@ fn plan_and_apply(
     Ok(())
 }
 
-/// Waits until the request's precondition holds. Returns the facts, and the state of the daemon if
-/// that runs.
+/// Waits until the request's precondition holds. Returns the facts, and the daemon's state if it is
+/// running.
 fn gather_facts(
     arguments: &AttachArgs,
     request: Request,
@@ -269,7 +269,7 @@ fn gather_facts(
     Ok((facts, running))
 }
 
-/// Changes and restarts the service, and runs the plan's check of the cluster.
+/// Reconfigures and restarts the service, and runs the plan's cluster check.
 fn apply_plan(
     plan: &Plan,
     service: &Service,
@@ -306,7 +306,7 @@ fn apply_plan(
 }
 
 impl AttachArgs {
-    /// Returns what the service's record should say.
+    /// Returns the mode to store in the service's record.
     fn mode(&self, running: Option<&Status>, config: &Config) -> Mode<'_> {
         Mode::Overlay {
             config: self.file.path(),
@@ -353,7 +353,7 @@ fn describe_attached(
     }
 }
 
-/// Returns a further line if this member was the last of its live cluster to move.
+/// Returns an extra line if this member was the last of its live cluster to move.
 fn migration_done_note(joined: &Joined) -> &'static str {
     if !joined.outside.is_empty() {
         ""
@@ -566,7 +566,7 @@ fn warn(warning: Option<String>) {
     }
 }
 
-/// Returns a line for the peers whose members have joined the cluster, and one for the others.
+/// Lists the peers whose members have joined the cluster, and the peers whose members have not.
 fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
     let Some(Peers { joined, apart, absent }) = peers else {
         return "\nmembers not checked, because of TLS".to_owned();

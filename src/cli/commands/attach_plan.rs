@@ -2,7 +2,7 @@
 
 use crate::alertmanager::install::attach::Restart;
 
-/// The options of the command, and what earlier commands have left.
+/// The options of the command, and the state left by an earlier `attach`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Request {
     pub(super) force: bool,
@@ -19,7 +19,8 @@ pub(super) enum Precondition {
     None,
     /// The configuration must let the member go on gossiping with its old cluster.
     OldClusterReachable,
-    /// If the member is in a live cluster, it must be able to rejoin it through the tunnel.
+    /// If the member is in a live cluster, it must be able to rejoin that cluster through the
+    /// tunnel.
     Movable,
 }
 
@@ -36,12 +37,12 @@ pub(super) struct Facts {
     pub(super) has_peer_flags: bool,
 }
 
-/// How to restart the service, and how to tell that this did no harm.
+/// How to restart the service, and how to verify the cluster afterwards.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) restart: Restart,
     pub(super) cluster_check: ClusterCheck,
-    /// True if the member may join Alertmanagers that it has not known, which deserves a warning.
+    /// True if the member may merge with a cluster that it was not part of, which needs a warning.
     pub(super) may_merge: bool,
 }
 
@@ -52,8 +53,8 @@ pub(super) enum ClusterCheck {
     Rejoined,
     /// After the restart, the members on the overlay must be one cluster, or it is rolled back.
     NotSplit,
-    /// The members on the overlay must be one cluster, whether or not this one was restarted. An
-    /// earlier command has moved it, so a failure causes no rollback.
+    /// The members on the overlay must be one cluster, whether or not this member was restarted. An
+    /// earlier command has moved the member, so a failure causes no rollback.
     StillNotSplit,
 }
 
@@ -81,15 +82,15 @@ impl Request {
         } else if facts.is_in_live_cluster {
             Restart::IntoCluster
         } else if !self.force && (facts.tunnel_runs || self.migrate) {
-            // With `--migrate`, a member that ran alone would split its cluster.
+            // With `--migrate`, the member must not start alone, which would split its cluster.
             Restart::OnOverlay
         } else {
             // Alertmanager may run alone for now.
             Restart::Yes
         };
 
-        // A member with peer flags may be in a live cluster although it was alone just now. With
-        // `strict`, it cannot be: its gossip is blocked.
+        // A member with peer flags may be in a live cluster although it was alone just now.
+        // `strict` rules that out, because it blocks the old cluster's gossip.
         let may_be_live = facts.has_peer_flags && !facts.is_strict;
         let cluster_check = if facts.is_in_live_cluster {
             ClusterCheck::Rejoined

@@ -192,8 +192,8 @@ fn validate(
     Ok(ValidConfig { config, keys, risks })
 }
 
-/// Prints the warnings of `check` about the settings that `reload` has read. The daemon itself
-/// reports conflicts with the machine, and files that it cannot read.
+/// Prints the configuration warnings of `check`, for `reload`. The daemon itself reports conflicts
+/// with the machine, and files that it cannot read.
 pub(super) fn print_config_warnings(
     config: &Config,
     environment: &Environment,
@@ -275,7 +275,7 @@ fn parse(
     let mut environment = config::Environment { service: None, ..environment.config.clone() };
 
     // For a configuration from standard input, the path does not tell which service will use it.
-    // Parse it first, to go by its interface name.
+    // Parse the configuration first, and decide by its interface name.
     let mut service_path = path;
     if path.starts_with("/dev") {
         let (config, _) = loader::parse(text, path, &environment, deployment)?;
@@ -349,8 +349,8 @@ fn read_preshared(
     config::read_key(&path).ok()
 }
 
-/// Returns a warning if this machine allows gossip, but the rules that the others apply to it do
-/// not.
+/// Returns a warning if this machine's filter allows gossip, but its peers' filters refuse gossip
+/// from this machine.
 fn asymmetric_filter_warning(config: &Config, for_all: &Config) -> Option<String> {
     let own = for_all.peers.get(config.interface.block?)?;
     let refused = config.gossip_refused_by(for_all.rules_for(own)?);
@@ -381,7 +381,7 @@ fn privilege_error(
 }
 
 /// Returns the path at which the service will read a configuration. A configuration from standard
-/// input is taken to replace the default file, if both name the same interface.
+/// input is assumed to replace the default file, if both name the same interface.
 fn service_config_path<'a>(path: &'a Path, config: &Config) -> &'a Path {
     let default_path = Path::new(DEFAULT_CONFIG);
     // A different interface name means that the input is for a second hushwire. If the default file
@@ -462,7 +462,7 @@ fn describe_behind(interface: &Interface, deployment: &Deployment) -> String {
     row("behind", text)
 }
 
-/// Returns rules of a filter, with a warning if they refuse gossip.
+/// Formats the rules of a filter, with a warning if they block gossip.
 fn describe_filter(config: &Config, rules: Option<&[Rule]>) -> String {
     let Some(rules) = rules else { return "none: everything may pass".to_owned() };
     let refused = config.gossip_refused_by(rules);

@@ -1,4 +1,4 @@
-//! The output of `hushwire check --json`: what automation must know before it installs a
+//! The output of `hushwire check --json`: the state that automation needs before it installs a
 //! configuration.
 //!
 //! hushwire(8) describes the fields, on which the Ansible role depends.
@@ -108,8 +108,8 @@ fn daemon_state(
     Ok(if is_current { "current" } else { "outdated" })
 }
 
-/// Returns true if hushwire last ran with `strict`. The firewall alone does not show that while a
-/// container is stopped.
+/// Returns true if hushwire last ran with `strict`. Checking the firewall is not enough, because a
+/// stopped container has no firewall table.
 fn is_strict_in_force(config: &Config, environment: &Environment) -> bool {
     let last = LastKnownGood::of(&config.path, environment.state_directory.as_deref()).read();
     let last = last.and_then(|text| parser::parse_for_all(&text, &config.path).ok());

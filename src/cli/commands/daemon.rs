@@ -18,11 +18,12 @@ use crate::process::LastKnownGood;
 use crate::process::unit::Unit;
 use crate::tunnel::PublicKey;
 
-/// How long a slow hushwire gets to answer. After this time, systemd's watchdog restarts it.
+/// How long to wait for a slow hushwire to respond. After this time, systemd's watchdog restarts
+/// it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The hushwire of a configuration file, which need not be running.
+/// The hushwire instance for a configuration file. It may be stopped.
 #[derive(Clone, Copy)]
 pub(super) struct Daemon<'a> {
     pub(super) path: &'a Path,
@@ -66,7 +67,7 @@ impl<'a> Daemon<'a> {
         }
     }
 
-    /// Asks once, for a caller that retries by itself or can do without the answer.
+    /// Queries the daemon once, for a caller that retries by itself or can do without the state.
     pub(super) fn poll(self) -> Result<Option<DaemonState>, ClientError> {
         // The file may have renamed the interface, so also try the name in the last good
         // configuration.
@@ -90,7 +91,7 @@ impl<'a> Daemon<'a> {
     }
 }
 
-/// Returns true if a running hushwire has other keys than the installed ones.
+/// Returns true if a running hushwire uses keys that differ from the installed keys.
 pub(super) fn has_old_key(
     running: &DaemonState,
     installed: &PublicKey,

@@ -1,5 +1,5 @@
-//! `hushwire decode-in-sandbox`: decodes one response for another command. It first gives up
-//! everything but its standard input and output, because that response comes from the network.
+//! `hushwire decode-in-sandbox`: decodes one response for another command. It first enters a
+//! sandbox that leaves only its standard streams, because the response comes from the network.
 
 use std::io::Write;
 

@@ -1,7 +1,7 @@
 //! `hushwire NAME`: creates a bare device and serves it in the background.
 //!
-//! It supports the environment variables of wireguard-go, so that a script can start either of
-//! them.
+//! It supports the environment variables of wireguard-go, so that a script can start either
+//! program.
 
 use std::os::fd::RawFd;
 
@@ -25,7 +25,7 @@ pub struct DeviceEnvironment {
 }
 
 impl DeviceEnvironment {
-    /// Returns true if the environment is that of a bare device.
+    /// Returns true if a variable is set that selects a bare device.
     pub fn is_given(&self) -> bool {
         self.tun.is_some() || self.control.is_some() || self.foreground || self.by_wg_quick
     }
@@ -71,7 +71,7 @@ pub fn run(name: &str, foreground: bool, environment: &Environment) -> Result<()
     }
 }
 
-/// Parses the value of a variable that holds the number of a descriptor.
+/// Parses a file descriptor number from an environment variable.
 fn descriptor(variable: &str, value: Option<&str>) -> Result<Option<RawFd>, Failure> {
     let Some(value) = value else { return Ok(None) };
     value.parse().map(Some).map_err(|_| {

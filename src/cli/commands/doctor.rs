@@ -66,7 +66,7 @@ pub(super) fn run(
         );
     }
 
-    // Without a single check, there is still a summary.
+    // Print a summary even if no check can run.
     let mut give_up = |reason: &str, failure: Failure| {
         if !arguments.json {
             out.write_all(render_summary(&Summary::unknown(reason)).as_bytes())?;
@@ -157,7 +157,7 @@ fn render(entries: &[Entry], is_coloured: bool) -> String {
 
         if let Some(fix) = &finding.cure {
             for line in fix.lines() {
-                // A command or a line to copy stays on one line.
+                // Do not wrap commands and other lines that are meant to be copied.
                 text += &match line.starts_with("kubectl ") || line.starts_with("    ") {
                     true => format!("      {line}\n"),
                     false => wrap::indented(6, line),

@@ -1,5 +1,5 @@
 //! `hushwire exec` runs Alertmanager through the launcher; `hushwire install-launcher` copies the
-//! binary for that.
+//! launcher's binary.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -118,7 +118,7 @@ pub(super) fn run(
     let config = arguments.file.path();
     let directories = match arguments.state_directory.as_deref() {
         // Try the default directory too, because under systemd, $STATE_DIRECTORY is Alertmanager's
-        // own.
+        // state directory.
         None => vec![environment.state_directory.as_deref(), None],
         given => vec![given],
     };

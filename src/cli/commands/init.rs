@@ -1,6 +1,6 @@
 //! `hushwire init`: writes the private key of this machine and prints its `[[peer]]` block.
 //!
-//! The key file stays only if its block was printed. An existing key is the identity of this
+//! The key file is kept only if its block was printed. An existing key is the identity of this
 //! machine and is never changed: its block is printed again.
 
 use std::collections::HashSet;
@@ -129,7 +129,7 @@ impl InitArgs {
     }
 }
 
-/// Parses a host name or an address, which a port may follow, as a UDP endpoint.
+/// Parses a host name or an address, with an optional port, as a UDP endpoint.
 fn host(text: &str) -> Result<PeerEndpoint, ValueError> {
     let with_port = match text.parse::<IpAddr>() {
         Ok(ip) => SocketAddr::new(ip, DEFAULT_LISTEN_PORT).to_string(),
@@ -317,7 +317,7 @@ fn filter(arguments: &InitArgs) -> String {
     )
 }
 
-/// Returns true if the configuration file has `[filter]`, which may be in it only once.
+/// Returns true if the configuration file has `[filter]`, a section that may appear only once.
 fn has_filter(config: &Path) -> bool {
     // On a new machine, there is no file yet.
     let text = config::read(config).unwrap_or_default();

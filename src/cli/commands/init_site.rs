@@ -1,7 +1,7 @@
 //! `hushwire init-site`: writes the keys of a Kubernetes site to a directory, and prints its
 //! `[[peer]]` blocks.
 //!
-//! The blocks follow from the arguments and the key files alone, so the command can be repeated. It
+//! The blocks depend only on the arguments and the key files, so the command can be repeated. It
 //! never deletes or overwrites a key.
 
 use std::fs::{self, DirBuilder};
@@ -153,8 +153,8 @@ impl Replica {
         })
     }
 
-    /// Returns the old public key if there is one, and the current one, which is generated if
-    /// missing.
+    /// Returns the old public key, if any, and the current public key. Generates the current key if
+    /// it is missing.
     fn public_keys(&self) -> Result<Vec<PublicKey>, Failure> {
         match KeyFile::write(&self.key, &new_private_key()?.to_base64()) {
             Ok(file) => {

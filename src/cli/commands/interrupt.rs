@@ -1,8 +1,8 @@
 //! Keeps a signal or a lost terminal from leaving `attach` or `detach` half done.
 //!
 //! Before the first change, a signal stops the command at once. After the first change, the command
-//! finishes or rolls back as usual, and reports which. Only then does it die of the signal, so that
-//! a shell loop over the machines stops too.
+//! finishes or rolls back as usual, and reports which. Only then does it re-raise the signal, so
+//! that a shell loop over the machines stops too.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
@@ -84,7 +84,7 @@ pub(super) fn guarded(
 }
 
 impl Guard {
-    /// Makes the command run to its end from now on. Call it before the first change.
+    /// Defers signals until the command has finished. Call this before the first change.
     pub(super) fn begin_change(&self) {
         self.state().is_changing = true;
     }
@@ -140,8 +140,8 @@ impl Write for Output<'_> {
     }
 }
 
-/// Reports the outcome, and dies of the signal. If we exited normally after Ctrl-C, with any exit
-/// code, a shell would go on with its loop.
+/// Reports the outcome, and exits by re-raising the signal. If we exited normally after Ctrl-C,
+/// with any exit code, a shell would go on with its loop.
 fn exit(outcome: &str, signal: Signal) -> ! {
     log(outcome);
     remark(outcome);

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::tunnel::KEY_BASE64_LEN;
 
-/// A new key file, which is removed when this is dropped without [`KeyFile::keep`].
+/// A new key file, which is deleted on drop unless [`KeyFile::keep`] was called.
 pub(super) struct KeyFile {
     path: PathBuf,
     keep: bool,
@@ -47,7 +47,7 @@ impl KeyFile {
 
         file.write_all(line.as_bytes())?;
         file.sync_all()?;
-        // Sync the directory as well: it holds the name of the file.
+        // Sync the directory as well, to persist the new directory entry.
         File::open(parent_directory(&self.path))?.sync_all()
     }
 

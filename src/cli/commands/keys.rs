@@ -125,7 +125,7 @@ fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-/// Prints the warning of `wg` if standard output is a file that every user can access.
+/// Prints the same warning as `wg` if standard output is a file that every user can access.
 fn warn_if_others_may_read() {
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
     if let Ok(found) = output.and_then(|file| file.metadata())
@@ -149,7 +149,7 @@ fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
     // `wg` has one message for every invalid key.
     let no_key = || Failure::failed("Key is not the correct length or format");
     let (key, rest) = text.split_at_checked(KEY_BASE64_LEN).ok_or_else(no_key)?;
-    // `is_ascii_whitespace` leaves out the vertical tab, which `isspace` in `wg` has.
+    // `is_ascii_whitespace` would reject the vertical tab, which `isspace` in `wg` accepts.
     if !rest.iter().all(|byte| b"\0\t\n\x0b\x0c\r ".contains(byte)) {
         return Err(Failure::failed("Trailing characters found after key"));
     }

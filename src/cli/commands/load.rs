@@ -1,4 +1,5 @@
-//! Loads a configuration for a command, with its keys from where the systemd service gets them.
+//! Loads a configuration for a command, and reads its keys from the same paths as the systemd
+//! service.
 //!
 //! `LoadCredential=` can name any path, so a key need not be next to the configuration.
 
@@ -45,8 +46,8 @@ pub(super) fn find_key(
     config::key_paths(file, configuration, &sources).into_iter().find(|path| path.exists())
 }
 
-/// Returns the service that runs with a configuration file. `run` and sidecars use none, even if
-/// the package is installed.
+/// Returns the service that runs with a configuration file. `run` and sidecars use no service, even
+/// if the package is installed.
 pub(super) fn service(configuration: &Path, deployment: &Deployment) -> Option<ServiceUser> {
     deployment.is_host().then(|| Unit::find(configuration))?.as_ref().map(Unit::user)
 }
@@ -56,7 +57,8 @@ fn key_sources(
     environment: &Environment,
     deployment: &Deployment,
 ) -> config::Environment {
-    // The loader checks the service's access only for an unprivileged user.
+    // Skip the loader's check that the service can read the files, which applies only to a dynamic
+    // user.
     let unchecked = |service| ServiceUser { is_dynamic: false, ..service };
     let service = service(configuration, deployment).map(unchecked);
     config::Environment { service, ..environment.config.clone() }

@@ -2,8 +2,8 @@
 //! and its code.
 //!
 //! A command writes its result to `out` and its remarks to standard error, and returns a
-//! [`Failure`], which `cli/entry.rs` turns into the exit code. A command bypasses that only to exec
-//! another program, to pass on a child's exit status, or to die of a signal.
+//! [`Failure`], which `cli/entry.rs` turns into the exit code. A command exits in another way only
+//! to exec another program, to pass on a child's exit status, or to re-raise a signal.
 
 pub(crate) mod alertmanager_flags;
 mod attach;
@@ -58,7 +58,7 @@ pub use device::{DeviceEnvironment, run as run_device};
 #[doc(hidden)]
 pub use crate::compat::cli::{run, run_line};
 
-/// A subcommand and its arguments. `cli/help.rs` has their groups in `--help`.
+/// A subcommand and its arguments. `cli/help.rs` groups the commands for `--help`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Up(up::UpArgs),
@@ -244,7 +244,7 @@ fn start_command_with_verb(file: &Path, verb: &str) -> String {
     }
 }
 
-/// Returns the failure to reach hushwire, with its fix.
+/// Converts an error on the control socket to a failure that includes the fix.
 fn unreachable_failure(error: ClientError, running: &Running, deployment: &Deployment) -> Failure {
     if let Some(text) = describe_stopped(&error, deployment) {
         return Failure::failed(text);
@@ -263,7 +263,7 @@ fn unreachable_failure(error: ClientError, running: &Running, deployment: &Deplo
     Failure::failed(format_args!("{error}{note}"))
 }
 
-/// Describes a tunnel that does not run, in a deployment that has no command to start it.
+/// Describes a stopped tunnel, in a deployment that has no command to start it.
 fn describe_stopped(error: &ClientError, deployment: &Deployment) -> Option<String> {
     let ClientError::NotRunning { interface, .. } = error else { return None };
     let log_has_reason = Advice::StartTunnel.words(deployment, Machine::This)?;

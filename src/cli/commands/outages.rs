@@ -12,9 +12,9 @@ use crate::deployment::Deployment;
 use crate::health::outages::report::{OutageReport, Window};
 use crate::text::time::{self, TimeArg};
 
-/// The default of Alertmanager's `group_interval`, in seconds. A duplicate notification can follow
-/// its outage by this much, and the first notification can follow the alert's `startsAt` by as
-/// much.
+/// The default of Alertmanager's `group_interval`, in seconds. A duplicate notification can come
+/// this long after the outage that caused it. The first notification can come equally long after
+/// the alert's `startsAt`.
 const GROUP_INTERVAL: u64 = 300;
 /// Extra seconds at the end of the window. The given time may be accurate only to the minute, and
 /// each further member notifies 15 s later (`--cluster.peer-timeout`).

@@ -66,8 +66,8 @@ pub(super) fn run(
     .map_err(Failure::failed)
 }
 
-/// Fails with the errors of a service's configuration, unless this version would start with it or
-/// with the last good one.
+/// Fails with the configuration's errors if this version can start neither with a service's
+/// configuration file nor with its last good copy.
 fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
     let path = package::config_of(unit).unwrap_or_else(|| DEFAULT_CONFIG.into());
     let Err(failure) = check::check_file(&path, environment, &Deployment::Host, &mut io::sink())
@@ -83,8 +83,8 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
         return Ok(());
     }
 
-    // The service accepts its copy of a key whatever the original's mode, so also try the
-    // configuration directory as if it held those copies.
+    // The service reads copies of the keys, so the file mode of the originals does not matter to
+    // it. To get the same result, treat the configuration directory as the credentials directory.
     let mut environment = environment.clone();
     environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
     // If the copy fails too, report the file's errors, which are the ones to fix.
@@ -92,7 +92,8 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
         .map_err(|_| failure)
 }
 
-/// Returns the flags of `hushwire alertmanager-flags`, or those that close the gossip port.
+/// Returns the flags of `hushwire alertmanager-flags`, or, on failure, flags that close the gossip
+/// port.
 fn overlay_flags(environment: &Environment) -> Vec<String> {
     let path = Path::new(DEFAULT_CONFIG);
     let loaded = read_or_last_known_good(path, environment, |text| {

@@ -135,7 +135,7 @@ pub(super) fn run(
     }
 }
 
-/// Prints what the operator still has to do after a reload.
+/// Prints the problems that the operator still has to fix after a reload.
 fn print_problems(interface: &str, keys: &Keys, deployment: &Deployment) {
     // Ignore errors: the reload's outcome does not depend on the warnings, and `hushwire status`
     // shows them too.
@@ -181,7 +181,7 @@ fn running_interface(
     running.map_or_else(|| configured.to_owned(), |running| running.status.interface.name)
 }
 
-/// Returns true if a configuration file has errors for every machine, whatever its keys are.
+/// Returns true if a configuration file is invalid on every machine, regardless of the keys.
 fn has_shared_errors(path: &Path) -> bool {
     config::read(path).and_then(|text| parser::parse_for_all(&text, path)).is_err()
 }

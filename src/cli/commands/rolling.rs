@@ -1,7 +1,8 @@
 //! The checks around the restart of a member in a live cluster, for `wait`, `attach` and
 //! `detach --restore`.
 //!
-//! They only observe. The cluster must not split, or each part would page.
+//! They only observe. The cluster must not split, or each partition would send its own
+//! notifications.
 
 use std::io;
 use std::thread::sleep;
@@ -26,16 +27,16 @@ use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
 use crate::text::{self, shell};
 
-/// How long a tunnel that has just started gets to connect.
+/// How long to wait for a newly started tunnel to connect.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a live cluster must have been missing, when `TUNNEL_TIMEOUT` expires, to count as gone.
-/// After a shorter time, its other members may only be restarting.
+/// A live cluster counts as gone if it has not been seen for this long when `TUNNEL_TIMEOUT`
+/// expires. During a shorter absence, its other members may only be restarting.
 const MIN_ABSENCE: Duration = Duration::from_secs(10);
-/// How long a restarted member gets to join. Alertmanager dials a missing peer again after 15 s at
-/// the latest.
+/// How long to wait for a restarted member to join. Alertmanager dials a missing peer again after
+/// 15 s at the latest.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the restarted member may run alone before it is rolled back. The rollback must finish
-/// within 10 s, when the member has settled and would notify on its own.
+/// within 10 s, because by then the member has settled and would notify on its own.
 const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits before it prints "still waiting".
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
@@ -76,7 +77,8 @@ pub(super) fn describe_netns_error(error: &io::Error) -> String {
 
 /// Waits until a service's member can leave its live cluster, and rejoin it through the tunnel.
 ///
-/// Returns false if it is in no such cluster. `for_all` is the configuration of all machines.
+/// Returns false if the member is not in a live cluster. `for_all` is the configuration of all
+/// machines.
 pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
     let name = service.name();
     let mut check = JoinCheck::before_move();
@@ -116,8 +118,8 @@ pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, 
     let mut has_seen_member = false;
     retry(JOIN_TIMEOUT, |left| {
         // First check only that the member lists another member, because the full check can take
-        // longer than `ALONE_TIMEOUT`. Once is enough: if it looks alone later, it may only be
-        // suspecting the others for a moment.
+        // longer than `ALONE_TIMEOUT`. Once is enough: if the member looks alone later, memberlist
+        // may only have marked the others as suspect for a moment.
         has_seen_member =
             has_seen_member || Service::load(name).is_ok_and(|service| has_other_members(&service));
         if has_seen_member {
@@ -148,8 +150,8 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
     }
 }
 
-/// Returns the name of another machine whose member answers through the tunnel, with the label of
-/// this service.
+/// Returns the name of another machine whose member answers through the tunnel, with this service's
+/// cluster label.
 pub(super) fn answering_member(
     name: &str,
     for_all: &Config,

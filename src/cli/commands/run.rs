@@ -162,7 +162,7 @@ impl RunArgs {
         command
     }
 
-    /// Returns a subcommand of the running binary, even if an upgrade has replaced its file.
+    /// Returns a subcommand that runs the current binary, even if an upgrade has replaced its file.
     fn subcommand(&self, name: &str) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0(std::env::args_os().next().unwrap_or_else(|| "hushwire".into()));

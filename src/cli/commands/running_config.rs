@@ -8,7 +8,7 @@ use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::health::status::Status;
 
-/// The configuration as it was last read.
+/// A cache of the configuration that the daemon runs with.
 #[derive(Default)]
 pub(super) struct RunningConfig {
     last: Option<Cached>,
@@ -26,7 +26,7 @@ struct Cached {
     config: Config,
 }
 
-/// The inputs whose change makes the configuration outdated.
+/// The cache key: the configuration is read again when one of these fields changes.
 #[derive(PartialEq)]
 struct Source {
     path: PathBuf,

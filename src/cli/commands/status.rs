@@ -32,7 +32,7 @@ use crate::tunnel::{Counters, DropReason};
 
 /// The column at which the values begin.
 const INDENT: usize = 14;
-/// Allowed IPs printed for one peer.
+/// The maximum number of allowed IPs printed for one peer.
 const MAX_ALLOWED_IPS: usize = 8;
 
 /// Show which peers are up, their traffic and dropped packets
@@ -209,10 +209,10 @@ fn local_warnings(
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }
 
-/// Returns how an Alertmanager outside the overlay gets onto it.
+/// Returns advice on how to attach an Alertmanager that runs outside the overlay.
 fn outside_overlay_fix(status: &Status, deployment: &Deployment) -> Option<String> {
-    // Elsewhere, the member may have the launcher already, and be between two deploys. The daemon's
-    // warning points to `doctor`, which can tell.
+    // In other deployments, the member may have the launcher already, and be between two deploys.
+    // The daemon's warning points to `doctor`, which can tell.
     if !deployment.is_host() {
         return None;
     }
@@ -253,7 +253,7 @@ fn render(status: &DaemonState, warnings: &[String]) -> String {
     text + &render_this_machine(status)
 }
 
-/// Returns the first line, and what the interface lacks.
+/// Returns the title line, and rows for an interface that is down or lacks addresses.
 fn render_interface(status: &Status) -> String {
     let interface = &status.interface;
     let mut title = vec![interface.name.clone()];
@@ -278,7 +278,7 @@ fn render_interface(status: &Status) -> String {
     text
 }
 
-/// Returns the warnings of the running hushwire, followed by those of this command.
+/// Returns the warnings of the running hushwire, followed by this command's `warnings`.
 fn render_warnings(status: &DaemonState, warnings: &[String]) -> String {
     let mut text = String::new();
     if let Some(running) = &status.configuration {

@@ -1,7 +1,7 @@
 //! The checks of `hushwire run … --version`, which find out whether the tunnel would start.
 //!
-//! They may run beside the live member, with its key and its volumes. So they write no file, bind
-//! no port and send no packet.
+//! They may run alongside the live member, with its key and its volumes. So they write no file,
+//! bind no port and send no packet.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -65,7 +65,8 @@ pub(super) fn run(
     if lines.is_empty() { Ok(()) } else { Err(Failure::Failed(lines.join("\n"))) }
 }
 
-/// Returns a problem if the tunnel could not create or write a directory. `mount` is the fix.
+/// Returns a problem if the tunnel could not create or write a directory. `mount` names the mount
+/// that would fix it.
 fn write_access_problem(directory: &Path, mount: &str) -> Option<String> {
     let existing = directory.ancestors().find(|path| path.exists())?;
     let error = access(existing, Access::WRITE_OK).err()?;

@@ -26,7 +26,7 @@ use crate::text::{self, wrap};
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two checks of --joined, each of which makes every member serialize its full state.
+/// Time between two `--joined` checks. Each check makes every member serialize its full state.
 const JOINED_INTERVAL: Duration = Duration::from_millis(500);
 /// The minimum timeout of a request, even at the deadline, if the daemon has answered before.
 /// Otherwise a slow last reply would replace the unmet conditions with a timeout error.
@@ -210,7 +210,7 @@ impl<'a> Checks<'a> {
         self.arguments.timeout.unwrap_or(default).saturating_add(self.tunnels.extra_time())
     }
 
-    /// Runs the checks in order, up to the first that does not pass.
+    /// Runs the checks in order, and stops at the first that fails.
     fn poll(
         &mut self,
         status: &DaemonState,

@@ -15,7 +15,7 @@ const MIN_NAME_WIDTH: usize = 10;
 /// entries reveal.
 const MAX_CAUSES: usize = 10;
 
-/// Returns the cluster as text. Returns nothing for a machine without peers.
+/// Returns the cluster as text. Returns an empty string for a machine without peers.
 pub(crate) fn render(cluster: &ClusterState) -> String {
     let machines = &cluster.machines;
     if machines.len() < 2 {

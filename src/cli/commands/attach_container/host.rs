@@ -1,4 +1,4 @@
-//! Makes and undoes the changes on the host for `attach docker:NAME`: the launcher's copy,
+//! Applies and rolls back the changes on the host for `attach docker:NAME`: the launcher's copy,
 //! `hushwire.netns`, the drop-in, and enabling and starting hushwire's service.
 
 use std::fmt::Write;
@@ -59,10 +59,11 @@ pub(super) enum Detached {
 }
 
 impl Host {
-    /// Makes hushwire run with its current files, and follow the container that `netns` names. With
-    /// `None`, the override in `hushwire.netns` is removed.
+    /// Ensures that hushwire has loaded its current files and follows the container in `netns`.
+    /// With `None`, the override in `hushwire.netns` is removed.
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
-        // Read the previous container from the files too, because hushwire may not be running.
+        // Get the previous container from the files as well as from the daemon, which may be
+        // stopped.
         let previous = self.own_netns().or_else(|| self.config.interface.netns.clone());
         let unfinished = self.leaving();
         let running = self.status().and_then(|state| state.status.interface.netns);
@@ -179,7 +180,7 @@ impl Host {
         Daemon::of(&self.config).poll().ok()?
     }
 
-    /// Runs `steps`, and undoes them if they fail.
+    /// Runs `steps` in a transaction, and rolls it back if they fail.
     fn in_transaction<T>(
         &self,
         steps: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
@@ -204,7 +205,7 @@ impl Host {
         })
     }
 
-    /// Writes or deletes `hushwire.netns` and the drop-in. Returns true if that has changed a file.
+    /// Writes or deletes `hushwire.netns` and the drop-in. Returns true if a file has changed.
     fn write_netns_files(
         &self,
         transaction: &mut Transaction<'_>,
@@ -237,8 +238,8 @@ impl Host {
         Ok(has_changed || has_new_drop_in)
     }
 
-    /// Waits until hushwire has loaded its current files, and the container, if it is running, has
-    /// the interface.
+    /// Waits until hushwire has loaded its current files and the interface is in the container. A
+    /// stopped container needs no interface.
     fn verify(&self, netns: Option<&Netns>) -> io::Result<()> {
         let mut problem = String::new();
         for _ in 0..MAX_POLLS {
@@ -282,7 +283,7 @@ impl Host {
         io::Error::other(format!("{error}\n{}", log.unwrap_or_default()).trim_end().to_owned())
     }
 
-    /// Cleans up the containers that hushwire has left, and forgets them.
+    /// Cleans up the containers that hushwire has left, and deletes the `.leaving` file.
     fn finish_leaving(&self, left: [Option<Netns>; 2], followed: Option<&Netns>) {
         for netns in left {
             self.clean_up(netns.as_ref(), followed);
@@ -294,8 +295,8 @@ impl Host {
     /// Removes the firewall table from a container that hushwire has left, where `strict` would go
     /// on blocking its gossip.
     ///
-    /// `followed` is what hushwire follows now, which may be the same container under another
-    /// selector.
+    /// `followed` is the namespace that hushwire follows now. It may be the same container under
+    /// another selector.
     fn clean_up(&self, left: Option<&Netns>, followed: Option<&Netns>) {
         if left == followed {
             return;
@@ -325,7 +326,7 @@ fn record_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> i
     transaction.write(&path, netns.to_string().as_bytes(), 0o644).map(drop)
 }
 
-/// Returns true if hushwire runs with its present files, which name this namespace.
+/// Returns true if hushwire runs with this namespace and reports no problem with its files.
 fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
     status.interface.netns == netns.map(Netns::to_string)
         && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
@@ -338,7 +339,7 @@ fn needs_reload(status: &DaemonState) -> bool {
         || status.configuration.as_ref().is_some_and(|running| !running.reload_successful)
 }
 
-/// Returns why the interface is not where it belongs. A container that does not run needs none.
+/// Returns why the interface is not up in its namespace. A stopped container needs no interface.
 fn interface_problem(status: &DaemonState, netns: Option<&Netns>) -> Option<String> {
     let interface = &status.interface;
     let mut is_up = interface.attached;
@@ -364,7 +365,7 @@ fn interface_problem(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
 }
 
 /// Records whether this `attach` will enable the service, start it, or install the firewall table,
-/// so that `detach` can undo that.
+/// so that `detach` can undo those steps.
 fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
     let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();

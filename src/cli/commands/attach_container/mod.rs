@@ -1,7 +1,8 @@
 //! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may
 //! follow a container.
 //!
-//! They never create, stop or change a container. They print the lines that its definition needs.
+//! They never create, stop or change a container. They print the lines to add to the container's
+//! definition.
 
 mod host;
 
@@ -41,15 +42,15 @@ use crate::sys;
 use crate::text::{shell, wrap};
 use host::{Attached, Detached, Host};
 
-/// Begins an argument that names a container instead of a unit.
+/// The prefix of an argument that names a container instead of a unit.
 pub(super) const PREFIX: &str = "docker:";
 const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
 /// The timeout for Docker's responses. It is long because Docker does not answer requests about a
 /// container while it is starting that container.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A warning that follows the printed lines. Operators run `attach` on all machines first, and the
-/// guides have further steps before the first deploy.
+/// The warning after the lines to add to the container's definition. Operators run `attach` on all
+/// machines first, and the guides have further steps before the first deploy.
 const NOT_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
     after the other, two minutes apart.";
@@ -226,7 +227,7 @@ fn load_host(path: &Path, environment: &Environment) -> Result<Host, Failure> {
         )));
     };
 
-    // With an invalid file, hushwire would restart with its last good one, and ignore the
+    // With an invalid file, hushwire would restart with its last good configuration, and ignore the
     // container.
     let path = std::path::absolute(path).map_err(refusal)?;
     let (config, keys) =
@@ -332,7 +333,7 @@ fn refuse_unsafe_attach(
     Ok(())
 }
 
-/// Returns another program that has the gossip port in the network namespace of a container.
+/// Returns another program that is bound to the gossip port in a container's network namespace.
 fn port_holder(container: &Inspected, config: &Config) -> Option<PortHolder> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
     let is_member =
@@ -401,7 +402,7 @@ fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
 }
 
 /// Fails if another running instance of hushwire has a dynamic user. The drop-in runs our service
-/// as root, which would take over the directories that both share.
+/// as root, so root would become the owner of the directories that both share.
 fn refuse_dynamic_user_sibling(unit: &Unit) -> Result<(), Failure> {
     match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
         Some(sibling) => Err(refusal(format_args!(
@@ -472,7 +473,7 @@ impl Member {
     }
 }
 
-/// Returns the result in one sentence.
+/// Describes the result of `attach` in one sentence.
 fn describe(
     request: &Request<'_>,
     host: &Host,
@@ -505,8 +506,8 @@ fn describe(
     format!("{result}: {state}")
 }
 
-/// Returns what to add to the container's definition, and when to deploy that; empty if it has
-/// everything.
+/// Returns the lines to add to the container's definition, and when to deploy them. The text is
+/// empty if the definition needs no change.
 fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
     let mut launcher = vec!["exec".to_owned()];
     if !container.details.is_on_host_network() {
