@@ -1,8 +1,8 @@
 //! The command line as versions 0.3 to 0.10 published it.
 //!
 //! These types are exhaustive, so a new field or variant would break their users. [`Cli`] does the
-//! parsing, and they are converted back into a [`Cli`] to run. A new command or option passes
-//! through, and needs no change here.
+//! parsing, and these types are converted back into a [`Cli`] to run. A new command or option
+//! passes through, and needs no change here.
 
 use std::io::Write;
 use std::mem::take;
@@ -100,8 +100,8 @@ pub struct Arguments {
 impl Arguments {
     /// Parses the command line.
     ///
-    /// `for_device` is true if the environment variables are those of a bare device. Then any name
-    /// is treated as an interface, even if it resembles a command.
+    /// `for_device` is true if an environment variable for a bare device is set. Then any name is
+    /// treated as an interface, even if it resembles a command.
     ///
     /// # Errors
     /// A usage error, or the text of `--help` and `--version`.

@@ -25,7 +25,7 @@ impl Listener {
     }
 }
 
-/// Serves Prometheus until the receiver of the calls is dropped.
+/// Serves Prometheus metrics until the receiver of the calls is dropped.
 pub async fn serve_metrics(listener: TcpListener, calls: mpsc::Sender<Call>) {
     let convert = |reply| match reply {
         Reply::Status(status) => TypedReply::Status(Box::new((*status).into())),
