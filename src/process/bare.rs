@@ -74,7 +74,7 @@ pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error
         // removes them.
         let signals = Signals::listen()?;
         let (file, socket) = match socket {
-            Some(socket) => (file_of(&socket), socket),
+            Some(socket) => (socket_file(&socket), socket),
             None => {
                 let (file, socket) = bind_control(&name, PREDECESSOR_TIMEOUT).await?;
                 (Some(file), socket)
@@ -91,7 +91,7 @@ pub fn run_bare(options: &BareOptions, ready: impl FnOnce()) -> Result<(), Error
 }
 
 /// Returns the file of an adopted socket.
-fn file_of(socket: &UnixListener) -> Option<SocketFile> {
+fn socket_file(socket: &UnixListener) -> Option<SocketFile> {
     let address = socket.local_addr().ok()?;
     SocketFile::of(address.as_pathname()?.to_owned()).ok()
 }
@@ -180,11 +180,11 @@ impl Bare {
     async fn run(mut self, mut signals: Signals) -> Result<(), Error> {
         let mut check = interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_here = false;
+        let mut is_in_own_netns = false;
         let mut may_have_changed = true;
         let reason = loop {
             if may_have_changed {
-                is_here = match overlay::interface_state(&self.tun) {
+                is_in_own_netns = match overlay::interface_state(&self.tun) {
                     Ok(None) => break "the interface was deleted",
                     Ok(Some(interface)) => {
                         self.follow_interface(&interface).await;
@@ -213,8 +213,8 @@ impl Bare {
                     }
                 }
                 // The monitor reports changes only in this network namespace.
-                _ = check.tick() => may_have_changed = !is_here,
-                Some(call) = self.calls.recv() => self.answer(call).await,
+                _ = check.tick() => may_have_changed = !is_in_own_netns,
+                Some(call) = self.calls.recv() => self.handle_control(call).await,
                 notice = self.notices.recv() => match notice {
                     Some(Notice::TunGone) => break "the interface was deleted",
                     Some(Notice::Peer(Event::Established { peer, endpoint })) => {
@@ -230,7 +230,7 @@ impl Bare {
     }
 
     /// Handles a request on the control socket.
-    async fn answer(&mut self, call: TypedCall) {
+    async fn handle_control(&mut self, call: TypedCall) {
         let reply = match call.request {
             Request::Set(changes) => match self.set(changes).await {
                 Ok(()) => Reply::Done,

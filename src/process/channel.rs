@@ -25,14 +25,14 @@ use crate::sys::{fd_passing, readable};
 use crate::tunnel::PublicKey;
 
 /// The maximum size of a message, in bytes. The longest ones carry configuration errors.
-const MESSAGE: usize = 64 << 10;
+const MAX_MESSAGE_LEN: usize = 64 << 10;
 
 /// The maximum number of text characters in a message. JSON may encode each as six bytes.
-const TEXT: usize = 10_000;
+const MAX_TEXT_CHARS: usize = 10_000;
 
 /// Returns configuration errors as text, truncated to fit into a message.
-pub(super) fn errors(errors: &impl ToString) -> String {
-    errors.to_string().chars().take(TEXT).collect()
+pub(super) fn error_text(errors: &impl ToString) -> String {
+    errors.to_string().chars().take(MAX_TEXT_CHARS).collect()
 }
 
 /// A message from the worker.
@@ -57,7 +57,7 @@ pub enum FromWorker {
     /// The TUN has failed: the parent should check the interface.
     TunFailed,
     /// Requests a DNS lookup of a peer's host name.
-    Resolve(NameOf),
+    Resolve(HostNameIndex),
     /// Requests a socket for a TCP connection to a peer. The response has the same number.
     OpenTcp { number: usize, is_ipv4: bool },
     /// Requests the number of packets that the firewall has refused. The parent cannot publish this
@@ -91,7 +91,7 @@ pub enum ToWorker {
     State(Box<State>),
     /// The response to [`FromWorker::Resolve`]. Its descriptor is a pipe with the output of
     /// `hushwire resolve-endpoint`, and is missing if that process could not be started.
-    Resolving(NameOf),
+    Resolving(HostNameIndex),
     /// The response to [`FromWorker::OpenTcp`]. Its descriptor is the socket, and is missing if the
     /// socket could not be opened.
     Tcp(usize),
@@ -122,7 +122,7 @@ pub enum ToWorker {
 
 /// The position of a host name in the configuration. Both indices start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameOf {
+pub struct HostNameIndex {
     pub peer: usize,
     pub endpoint: usize,
 }
@@ -230,11 +230,12 @@ impl Link {
     }
 }
 
-/// Reads the next message and its descriptors. A message beyond [`MESSAGE`] bytes is truncated.
+/// Reads the next message and its descriptors. A message beyond [`MAX_MESSAGE_LEN`] bytes is
+/// truncated.
 fn read_message(socket: &OwnedFd) -> io::Result<(Vec<u8>, Vec<OwnedFd>)> {
     // Ask for the length first, because musl would map and unmap a buffer of the maximum size.
     let (_, length) = rustix::net::recv(socket, &mut [0; 0], RecvFlags::PEEK | RecvFlags::TRUNC)?;
-    fd_passing::receive(socket, length.min(MESSAGE))
+    fd_passing::receive(socket, length.min(MAX_MESSAGE_LEN))
 }
 
 #[cfg(test)]
@@ -246,7 +247,7 @@ mod tests {
     #[tokio::test]
     async fn buffer_is_no_larger_than_the_message_or_the_limit() {
         let (parent, worker) = Link::pair().unwrap();
-        for (length, expected) in [(10, 10), (MESSAGE + 1, MESSAGE), (20, 20)] {
+        for (length, expected) in [(10, 10), (MAX_MESSAGE_LEN + 1, MAX_MESSAGE_LEN), (20, 20)] {
             fd_passing::send(parent.0.get_ref(), &vec![b'a'; length], &[worker.as_fd()]).unwrap();
             let (bytes, fds) = read_message(&worker).unwrap();
             assert_eq!((bytes.len(), bytes.capacity(), fds.len()), (expected, expected, 1));

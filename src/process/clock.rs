@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 /// The smallest difference that counts as a step of the system clock. The two clocks drift apart by
 /// a few milliseconds an hour, and correcting that would keep changing the displayed time of a
 /// handshake.
-const CLOCK_CHANGE: Duration = Duration::from_millis(500);
+const STEP_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// Converts instants to wall-clock times, relative to an anchor: one moment read from both clocks.
 pub(super) struct Clock {
@@ -44,17 +44,21 @@ impl Clock {
     /// Returns a function that converts instants into wall-clock times.
     #[expect(clippy::disallowed_methods, reason = "other files get the time here")]
     pub(super) fn wall(&self) -> impl Fn(Instant) -> SystemTime + use<> {
-        let anchor = follow(self.anchor.get(), Instant::now(), SystemTime::now());
+        let anchor = reanchor(self.anchor.get(), Instant::now(), SystemTime::now());
         self.anchor.set(anchor);
         move |at| convert(anchor, at)
     }
 }
 
 /// Returns a new anchor if the system clock was stepped, or else the old one.
-fn follow(anchor: (Instant, SystemTime), now: Instant, wall: SystemTime) -> (Instant, SystemTime) {
+fn reanchor(
+    anchor: (Instant, SystemTime),
+    now: Instant,
+    wall: SystemTime,
+) -> (Instant, SystemTime) {
     let expected = convert(anchor, now);
-    let off = wall.duration_since(expected).unwrap_or_else(|error| error.duration());
-    if off > CLOCK_CHANGE { (now, wall) } else { anchor }
+    let offset = wall.duration_since(expected).unwrap_or_else(|error| error.duration());
+    if offset > STEP_THRESHOLD { (now, wall) } else { anchor }
 }
 
 fn convert((instant, wall): (Instant, SystemTime), at: Instant) -> SystemTime {
@@ -74,9 +78,9 @@ mod tests {
         let anchor = (now, SystemTime::UNIX_EPOCH);
         let later = now + Duration::from_secs(10);
         let wall = |millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
-        assert_eq!(follow(anchor, later, wall(10_003)), anchor);
-        assert_eq!(follow(anchor, later, wall(9_990)), anchor);
-        assert_eq!(follow(anchor, later, wall(3_600_000)), (later, wall(3_600_000)));
+        assert_eq!(reanchor(anchor, later, wall(10_003)), anchor);
+        assert_eq!(reanchor(anchor, later, wall(9_990)), anchor);
+        assert_eq!(reanchor(anchor, later, wall(3_600_000)), (later, wall(3_600_000)));
         assert_eq!(convert((later, wall(3_600_000)), now), wall(3_590_000));
     }
 }

@@ -10,12 +10,12 @@ use super::clock::monotonic;
 const THRESHOLD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-pub(super) struct Lasting {
+pub(super) struct Debounce {
     since: Option<Duration>,
     is_reported: bool,
 }
 
-impl Lasting {
+impl Debounce {
     /// Records whether the condition holds. Returns true once, when it has held for 30 s.
     pub(super) fn update(&mut self, holds: bool) -> bool {
         self.update_at(holds, monotonic())
@@ -37,10 +37,10 @@ mod tests {
 
     #[test]
     fn condition_is_reported_once_each_time_that_it_lasts() {
-        let mut lasting = Lasting::default();
+        let mut debounce = Debounce::default();
         let interruptions = [20, 100];
         let reported: Vec<_> = (0..140)
-            .filter(|at| lasting.update_at(!interruptions.contains(at), Duration::from_secs(*at)))
+            .filter(|at| debounce.update_at(!interruptions.contains(at), Duration::from_secs(*at)))
             .collect();
         assert_eq!(reported, [51, 131]);
     }

@@ -36,7 +36,7 @@ impl Notifications {
         self.source.as_ref().map(AsFd::as_fd)
     }
 
-    /// Waits for a new notification, and leaves it for [`Self::take`]. Cancel safe.
+    /// Waits for a new notification, and leaves it for [`Self::drain`]. Cancel safe.
     pub(super) async fn wait(&mut self) {
         if Instant::now() < self.next {
             sleep_until(self.next).await;
@@ -50,7 +50,7 @@ impl Notifications {
     }
 
     /// Returns true if anything may have changed since the last call.
-    pub(super) fn take(&self) -> bool {
+    pub(super) fn drain(&self) -> bool {
         self.fd().is_none_or(discard_input)
     }
 }

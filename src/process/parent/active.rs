@@ -64,11 +64,11 @@ pub(super) struct Active {
     /// The worker's summary of its peers. Empty until packets can pass.
     summary: String,
     /// True once the tunnel has become ready with this configuration.
-    is_proven: bool,
+    has_been_ready: bool,
     /// The first line of the reason why the last reload was refused.
-    refusal: Option<String>,
+    reload_error: Option<String>,
     /// Why this configuration could not be saved as the last good one.
-    unsaved: Option<String>,
+    save_problem: Option<String>,
     conflicts: Conflicts,
     scans: ScanSchedule,
     /// The conflicts with other interfaces' addresses and routes, cached until the next
@@ -95,9 +95,9 @@ impl Active {
             current,
             shares_netns,
             summary: String::new(),
-            is_proven: false,
-            refusal: None,
-            unsaved: None,
+            has_been_ready: false,
+            reload_error: None,
+            save_problem: None,
             conflicts: Conflicts::default(),
             scans: ScanSchedule::default(),
             route_conflicts: None,
@@ -168,10 +168,10 @@ impl Active {
         })?;
 
         if is_reload {
-            self.refusal = None;
+            self.reload_error = None;
         }
         self.summary.clear();
-        self.is_proven = false;
+        self.has_been_ready = false;
 
         let previous = std::mem::replace(&mut self.current, next);
         self.exposure.invalidate();
@@ -215,8 +215,8 @@ impl Active {
 
     /// Tells the client and the service manager that a reload has changed nothing.
     pub(super) fn refuse_reload(&mut self, error: &impl ToString, service: &mut Service) {
-        self.send(&ToWorker::ReloadRefused(channel::errors(error)));
-        self.refusal = Some(error.to_string().lines().next().unwrap_or_default().to_owned());
+        self.send(&ToWorker::ReloadRefused(channel::error_text(error)));
+        self.reload_error = Some(error.to_string().lines().next().unwrap_or_default().to_owned());
         service.reloaded(self.status_line());
     }
 
@@ -275,7 +275,7 @@ impl Active {
     pub(super) fn tick(&mut self, elapsed: Duration) {
         let Some(worker) = &mut self.worker else { return };
         worker.tick(elapsed);
-        if worker.is_silent_for(WORKER_TIMEOUT) {
+        if worker.is_unresponsive_for(WORKER_TIMEOUT) {
             warn!("the worker is unresponsive, and is replaced");
             self.worker = None;
         }
@@ -283,20 +283,20 @@ impl Active {
 
     /// Returns the time until which the parent may sleep, because any urgent change would wake it
     /// with an event. Returns `None` if the parent must keep polling.
-    pub(super) fn rests_until(&self) -> Option<Instant> {
+    pub(super) fn idle_until(&self) -> Option<Instant> {
         let is_up = self.overlay.status().is_up;
-        let is_served =
-            self.worker.as_ref().is_some_and(|worker| !worker.is_silent_for(Duration::ZERO));
+        let has_responsive_worker =
+            self.worker.as_ref().is_some_and(|worker| !worker.is_unresponsive_for(Duration::ZERO));
 
         // With `strict`, keep polling while no Alertmanager runs. The worker reports one that
         // starts on the overlay. But nothing reports a start outside the overlay, where `strict`
         // must block the gossip port.
-        let may_stray = self.config().is_strict()
+        let may_start_outside = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
-        let needs_polls = may_stray || self.exit.needs_polls(self.has_member());
+        let needs_polls = may_start_outside || self.exit.needs_polls(self.has_member());
 
-        (is_up && is_served && self.sockets().are_complete() && !needs_polls)
+        (is_up && has_responsive_worker && self.sockets().are_all_open() && !needs_polls)
             .then(|| self.scans.next_scan())
     }
 
@@ -314,11 +314,11 @@ impl Active {
         let here = list_sockets(port);
         self.lacks_socket_list = here.is_none();
 
-        let of_member = there.as_ref().unwrap_or(&here).as_ref();
+        let member_sockets = there.as_ref().unwrap_or(&here).as_ref();
         if let Some(member) = member
-            && let Some(news) = self.exit.update(reconciler, member, of_member, polled)
+            && let Some(message) = self.exit.update(reconciler, member, member_sockets, polled)
         {
-            self.send(&news);
+            self.send(&message);
         }
 
         let observed = NamespaceSockets {
@@ -346,7 +346,7 @@ impl Active {
 
     /// Tells the worker and the firewall if the member's address has a new listener.
     fn announce_start(&mut self, member: SocketAddr, observed: &NamespaceSockets) {
-        let listeners = observed.of_member().accepting(member);
+        let listeners = observed.in_interface_netns().accepting(member);
         if self.member.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
             self.send(&ToWorker::AlertmanagerStarted(Duration::ZERO));
             self.overlay.reconciler().in_its_namespace(|| JoinSignal::Watching.send(member));
@@ -382,7 +382,9 @@ impl Active {
             false => self.exposure.warning(),
         };
         found.extend(
-            exposure.or_else(|| has_strays.then(|| self.exposure.warn_of(Outside::StrayMember))),
+            exposure.or_else(|| {
+                has_strays.then(|| self.exposure.outside_warning(Outside::StrayMember))
+            }),
         );
 
         self.conflicts.update(found, misrouted);
@@ -398,32 +400,32 @@ impl Active {
     ///
     /// Returns true the first time that this configuration becomes ready.
     pub(super) fn report(&mut self, service: &mut Service, is_being_replaced: bool) -> bool {
-        let may_be_ready = self.overlay.status().can_end_start || service.has_started();
+        let may_be_ready = self.overlay.status().may_report_ready || service.has_started();
         if self.summary.is_empty() || is_being_replaced || !may_be_ready {
             service.status(self.status_line());
             return false;
         }
 
         service.ready(self.status_line());
-        !std::mem::replace(&mut self.is_proven, true)
+        !std::mem::replace(&mut self.has_been_ready, true)
     }
 
     /// Saves the configuration as the last good one, unless it was loaded from that copy.
     pub(super) fn save(&mut self, source: &ConfigSource) {
-        if self.loaded().problem().is_some() {
+        if self.loaded().fallback_reason().is_some() {
             return;
         }
 
-        let problem = source.save(self.loaded());
-        if let (Some(problem), None) = (&problem, &self.unsaved) {
+        let problem = source.save(self.loaded()).err();
+        if let (Some(problem), None) = (&problem, &self.save_problem) {
             warn!("{problem}");
         }
-        self.unsaved = problem;
+        self.save_problem = problem;
     }
 
     /// Retries [`Self::save`] if it has failed.
     pub(super) fn retry_save(&mut self, source: &ConfigSource) {
-        if self.unsaved.is_some() {
+        if self.save_problem.is_some() {
             self.save(source);
         }
     }
@@ -443,11 +445,12 @@ impl Active {
             parent: ParentStatus { capabilities: sandbox::capabilities(), ..parent.clone() },
             configuration: ConfigurationStatus {
                 path: config.path.clone(),
-                problem: loaded.problem().map(str::to_owned),
+                problem: loaded.fallback_reason().map(str::to_owned),
                 hash: loaded.hash(),
-                reload_successful: self.refusal.is_none() && loaded.problem().is_none(),
-                refusal: self.refusal.clone(),
-                unsaved: self.unsaved.clone(),
+                reload_successful: self.reload_error.is_none()
+                    && loaded.fallback_reason().is_none(),
+                refusal: self.reload_error.clone(),
+                unsaved: self.save_problem.clone(),
                 conflicts: Vec::new(),
                 loaded: loaded.loaded_at(),
             },
@@ -463,8 +466,9 @@ impl Active {
         let peers = if self.summary.is_empty() { "starting" } else { &self.summary };
         let detail = &self.overlay.status().detail;
         let separator = if detail.is_empty() { "" } else { "; " };
-        let refused = if self.refusal.is_some() { "; reload refused, see the log" } else { "" };
-        let is_fallback = self.loaded().problem().is_some();
+        let refused =
+            if self.reload_error.is_some() { "; reload refused, see the log" } else { "" };
+        let is_fallback = self.loaded().fallback_reason().is_some();
         let fallback = if is_fallback { "; old configuration, see the log" } else { "" };
 
         format!("{name}: {peers}{separator}{detail}{refused}{fallback}")

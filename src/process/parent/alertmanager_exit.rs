@@ -23,9 +23,9 @@ pub(super) struct ExitWatch {
     /// listener, as when Alertmanager is behind a NAT.
     listeners: Vec<u64>,
     /// True if this Alertmanager's launcher has turned the leave message off.
-    is_turned_off: bool,
-    /// True if the current worker has been sent the value of `is_turned_off`.
-    has_told: bool,
+    is_leave_disabled: bool,
+    /// True if the current worker has been sent the value of `is_leave_disabled`.
+    is_worker_informed: bool,
     /// True if the gossip port had a UDP socket at the last poll. The kernel notifies us when such
     /// a socket closes, so no polling is needed then.
     has_udp: bool,
@@ -49,8 +49,8 @@ impl ExitWatch {
             NetnsTarget::Of(process, _) => process.has_ended() && sockets.is_none(),
             _ => false,
         };
-        let none = Sockets::default();
-        let sockets = if has_stopped { &none } else { sockets? };
+        let no_sockets = Sockets::default();
+        let sockets = if has_stopped { &no_sockets } else { sockets? };
 
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
         self.has_udp = sockets.udp.iter().any(|socket| accepts(socket.address, address));
@@ -60,21 +60,21 @@ impl ExitWatch {
         let has_exited = listeners.is_empty() && !self.has_udp && !self.listeners.is_empty();
         self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled));
         if listeners.is_empty() {
-            let is_wanted = has_exited && !self.is_turned_off;
+            let is_wanted = has_exited && !self.is_leave_disabled;
             return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
         }
 
         if listeners != self.listeners {
-            self.is_turned_off = match reconciler.place() {
+            self.is_leave_disabled = match reconciler.place() {
                 NetnsTarget::Own => leave_opt_out::is_turned_off(address),
                 _ => reconciler.in_its_namespace(|| leave_opt_out::is_turned_off(address))?,
             };
             self.listeners = listeners;
-            self.has_told = false;
+            self.is_worker_informed = false;
         }
 
-        let is_news = !std::mem::replace(&mut self.has_told, true);
-        is_news.then_some(ToWorker::SendsLeave(!self.is_turned_off))
+        let is_unsent = !std::mem::replace(&mut self.is_worker_informed, true);
+        is_unsent.then_some(ToWorker::SendsLeave(!self.is_leave_disabled))
     }
 
     /// Returns true if the parent must keep polling: either no event would report the running
@@ -86,6 +86,6 @@ impl ExitWatch {
 
     /// Makes the next update tell the new worker whether to send the leave message.
     pub(super) fn worker_replaced(&mut self) {
-        self.has_told = false;
+        self.is_worker_informed = false;
     }
 }

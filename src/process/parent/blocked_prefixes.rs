@@ -36,7 +36,7 @@ pub(super) struct BlockedPrefixes {
     /// The subnets of the overlay.
     networks: Vec<IpNet>,
     /// A warning for each subnet in `networks` that is not blocked, with the reason.
-    open: Vec<Warning>,
+    warnings: Vec<Warning>,
 }
 
 impl BlockedPrefixes {
@@ -46,7 +46,7 @@ impl BlockedPrefixes {
             last_removal: Instant::now(),
             interfaces: Vec::new(),
             networks: Vec::new(),
-            open: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -62,7 +62,7 @@ impl BlockedPrefixes {
             self.last_removal = Instant::now();
         }
 
-        self.close(config)
+        self.apply(config)
     }
 
     /// Returns the addresses of removed machines that are routed into the interface, where the
@@ -82,28 +82,28 @@ impl BlockedPrefixes {
     }
 
     /// Returns the reasons why subnets of the overlay are not blocked.
-    pub(super) fn open(&self) -> &[Warning] {
-        &self.open
+    pub(super) fn warnings(&self) -> &[Warning] {
+        &self.warnings
     }
 
     /// Rolls back to a configuration and its removed machines, after another one was refused.
     pub(super) fn restore(&mut self, config: &Config, removed: Removed) -> BTreeSet<IpNet> {
         self.removed = removed;
-        self.close(config)
+        self.apply(config)
     }
 
-    fn close(&mut self, config: &Config) -> BTreeSet<IpNet> {
+    fn apply(&mut self, config: &Config) -> BTreeSet<IpNet> {
         self.networks.clone_from(&config.network);
         self.save();
-        self.present()
+        self.current_prefixes()
     }
 
     /// Returns the prefixes to block with the present addresses and routes of the machine.
-    pub(super) fn present(&mut self) -> BTreeSet<IpNet> {
-        let Self { removed, interfaces, networks, open, .. } = self;
+    pub(super) fn current_prefixes(&mut self) -> BTreeSet<IpNet> {
+        let Self { removed, interfaces, networks, warnings, .. } = self;
         let released = removed.release(|address| foreign::have_route(address, interfaces));
-        let (closed, reasons) = split(networks, interfaces);
-        *open = reasons;
+        let (blocked, reasons) = partition_networks(networks, interfaces);
+        *warnings = reasons;
 
         if !released.is_empty() {
             info!(addresses = %join(&released), "another interface has a route to addresses of removed machines: unblocked");
@@ -111,7 +111,7 @@ impl BlockedPrefixes {
         }
 
         let removed = self.removed.addresses().iter().map(|address| IpNet::from(*address));
-        closed.into_iter().chain(removed).collect()
+        blocked.into_iter().chain(removed).collect()
     }
 
     fn save(&mut self) {
@@ -123,28 +123,28 @@ impl BlockedPrefixes {
 }
 
 /// Returns the subnets that are blocked, and the reasons why the others are not.
-fn split(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>) {
-    let mut closed = Vec::new();
-    let mut open = Vec::new();
+fn partition_networks(networks: &[IpNet], interfaces: &[String]) -> (Vec<IpNet>, Vec<Warning>) {
+    let mut blocked = Vec::new();
+    let mut warnings = Vec::new();
     for network in networks {
         match foreign::owner(network, interfaces) {
-            None => closed.push(*network),
+            None => blocked.push(*network),
             Some((address, name)) => {
                 let reason = format!(
                     "{network} is not blocked outside the tunnel, because {name} has {address}; choose a network \
                      for the overlay that no interface has"
                 );
-                open.push(Warning::new(Kind::OpenNetwork(*network), reason));
+                warnings.push(Warning::new(Kind::OpenNetwork(*network), reason));
             }
         }
     }
-    (closed, open)
+    (blocked, warnings)
 }
 
 /// Returns the reasons why subnets of the overlay are not blocked. `interfaces` has the names of
 /// the overlay interface.
 pub(crate) fn open_network_warnings(config: &Config, interfaces: &[String]) -> Vec<Warning> {
-    let (_, reasons) = split(&config.network, interfaces);
+    let (_, reasons) = partition_networks(&config.network, interfaces);
     reasons
 }
 
@@ -159,6 +159,6 @@ pub(crate) fn blocked_while_stopped(
     removed.release(|address| foreign::have_route(address, interface));
 
     let removed = removed.addresses().iter().map(|address| IpNet::from(*address));
-    let (closed, _) = split(&config.network, interface);
-    closed.into_iter().chain(removed).collect()
+    let (blocked, _) = partition_networks(&config.network, interface);
+    blocked.into_iter().chain(removed).collect()
 }

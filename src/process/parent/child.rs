@@ -101,8 +101,8 @@ impl Child {
     }
 
     /// Waits until the watchdog expires; without a worker, forever.
-    pub(super) async fn timeout(this: Option<&Self>) {
-        let Some(worker) = this else { return std::future::pending().await };
+    pub(super) async fn timeout(worker: Option<&Self>) {
+        let Some(worker) = worker else { return std::future::pending().await };
         if let Ok(mut ready) = worker.watchdog.readable().await {
             ready.clear_ready();
         }
@@ -118,14 +118,14 @@ impl Child {
         }
     }
 
-    pub(super) fn is_silent_for(&self, timeout: Duration) -> bool {
+    pub(super) fn is_unresponsive_for(&self, timeout: Duration) -> bool {
         self.silence.exceeds(timeout)
     }
 
     /// Waits for the next message; without a worker, forever. Returns `None` once the worker has
     /// exited.
-    pub(super) async fn next(this: Option<&Self>) -> Option<FromWorker> {
-        let Some(worker) = this else { return std::future::pending().await };
+    pub(super) async fn next(worker: Option<&Self>) -> Option<FromWorker> {
+        let Some(worker) = worker else { return std::future::pending().await };
         match worker.link.receive().await {
             Ok(message) => message.map(|(message, _)| message),
             Err(error) => {

@@ -103,9 +103,9 @@ impl ConfigSource {
         LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
     }
 
-    /// Saves a configuration as the last good one. Returns the problem if the operator must act.
-    pub(super) fn save(&self, loaded: &LoadedConfig) -> Option<String> {
-        let error = self.last_known_good.write(loaded.text()).err()?;
+    /// Saves a configuration as the last good one. Fails only if the operator must act.
+    pub(super) fn save(&self, loaded: &LoadedConfig) -> Result<(), String> {
+        let Err(error) = self.last_known_good.write(loaded.text()) else { return Ok(()) };
         let path = self.last_known_good.path();
         let problem = format!("cannot copy the configuration to {}: {error}", path.display());
 
@@ -114,10 +114,10 @@ impl ConfigSource {
             // This is normal in a container without a volume for the copy, so do not warn.
             (ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied, false) => {
                 info!("{problem}; a start with an invalid file will fail");
-                return None;
+                return Ok(());
             }
             _ => "free some space, or a start with an invalid file will fail",
         };
-        Some(format!("{problem}; {fix}"))
+        Err(format!("{problem}; {fix}"))
     }
 }

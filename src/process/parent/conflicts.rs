@@ -12,7 +12,7 @@ use super::declared::foreign_addresses;
 use super::managed_overlay::ManagedOverlay;
 use crate::config::model::Config;
 use crate::health::warning::Warning;
-use crate::process::lasting::Lasting;
+use crate::process::lasting::Debounce;
 
 /// Limits for the warnings and the misrouted addresses, which must fit into one message to the
 /// worker.
@@ -24,7 +24,7 @@ pub(super) struct Conflicts {
     warnings: Vec<Warning>,
     /// Overlay addresses of peers that are routed through another interface.
     misrouted: Vec<IpAddr>,
-    port_on_host: Lasting,
+    port_on_host: Debounce,
 }
 
 impl Conflicts {
@@ -42,9 +42,9 @@ impl Conflicts {
 
         let port_on_host = warnings.iter().find(|warning| warning.is_port_on_host());
         if self.port_on_host.update(port_on_host.is_some())
-            && let Some(lasting) = port_on_host
+            && let Some(warning) = port_on_host
         {
-            warn!("{}", lasting.text);
+            warn!("{}", warning.text);
         }
 
         self.warnings = warnings;

@@ -23,7 +23,7 @@ pub(super) fn namespace(container: &Endpoint) -> PathBuf {
 /// Returns true if the container's namespace is a file directly in Docker's directory.
 ///
 /// Only hexadecimal names pass. That also excludes `default`, the machine's own namespace.
-pub(super) fn is_plain(container: &Endpoint) -> bool {
+pub(super) fn has_valid_sandbox(container: &Endpoint) -> bool {
     let sandbox = &container.sandbox;
     !sandbox.is_empty() && sandbox.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
@@ -33,11 +33,12 @@ pub(super) fn is_plain(container: &Endpoint) -> bool {
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
     // Without a valid file, the interface shows which container has it.
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
-    let remembered = text.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_plain);
+    let remembered =
+        text.and_then(|text| serde_json::from_slice(&text).ok()).filter(has_valid_sandbox);
 
     // If the file and the interface disagree, trust the interface. hushwire 0.1 does not write the
     // file, so the file may be missing or outdated.
-    match tun.and_then(with_interface) {
+    match tun.and_then(find_by_tun) {
         Some(found) if remembered.as_ref().is_none_or(|stored| stored.sandbox != found.sandbox) => {
             Some(found)
         }
@@ -47,17 +48,17 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
 
 /// Returns the container whose namespace holds `tun`. This does not query Docker, which may itself
 /// be waiting for hushwire.
-fn with_interface(tun: &Tun) -> Option<Endpoint> {
+fn find_by_tun(tun: &Tun) -> Option<Endpoint> {
     // An error below means that there is no such container: either it has exited and its namespace
     // is gone, or Docker is absent and so is its directory.
-    let there = Namespace::from(tun.namespace().ok()?);
+    let tun_namespace = Namespace::from(tun.namespace().ok()?);
     let files = fs::read_dir(SANDBOXES).ok()?.flatten();
     let names = files.filter_map(|file| file.file_name().into_string().ok());
 
     let mut containers = names.map(|sandbox| Endpoint { sandbox, ..Endpoint::default() });
     containers.find(|container| {
-        is_plain(container)
-            && Namespace::open(&namespace(container)).is_ok_and(|found| found.is(&there))
+        has_valid_sandbox(container)
+            && Namespace::open(&namespace(container)).is_ok_and(|found| found.is(&tun_namespace))
     })
 }
 

@@ -49,9 +49,9 @@ impl ContainerEvents {
     }
 
     /// Discards the notifications. Returns true if there were any.
-    pub(super) fn take(&self) -> bool {
+    pub(super) fn drain(&self) -> bool {
         // Use `|` to drain all three sources. `||` would stop at the first that has a notification.
-        self.routes.take() | self.tables.take() | self.closed_ports.take()
+        self.routes.drain() | self.tables.drain() | self.closed_ports.drain()
     }
 
     /// Waits for a change. Cancel safe.

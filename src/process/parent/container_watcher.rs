@@ -131,8 +131,8 @@ impl Helper {
     /// Waits for the next report. Returns `None` once the process has exited.
     async fn next(&self) -> Option<NetnsTarget> {
         // A broken link counts as an exit, after which another helper starts.
-        let (news, fds) = self.link.receive::<Result<i32, Absent>>().await.ok()??;
-        Some(match news {
+        let (report, fds) = self.link.receive::<Result<i32, Absent>>().await.ok()??;
+        Some(match report {
             Ok(number) => {
                 let process = PidFd::new(number, fds.into_iter().next()?);
                 NetnsTarget::Of(process, engine::not_running(&self.container.which))

@@ -12,7 +12,7 @@ use tracing::warn;
 use super::active::Active;
 use super::child::Child;
 use crate::config::{Host, PeerEndpoint};
-use crate::process::channel::{NameOf, ToWorker};
+use crate::process::channel::{HostNameIndex, ToWorker};
 use crate::process::resolver::{self, Question};
 
 /// The maximum number of concurrent lookups. The worker requests fewer.
@@ -34,7 +34,7 @@ struct Lookup {
 
 impl Resolvers {
     /// Starts a lookup of a peer's host name, and passes its output to the worker.
-    pub(super) fn resolve(&mut self, active: &Active, worker: &Child, name: NameOf) {
+    pub(super) fn resolve(&mut self, active: &Active, worker: &Child, name: HostNameIndex) {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
             // Nobody will read the results of the previous worker's lookups.
             let now = Instant::now();
@@ -52,7 +52,7 @@ impl Resolvers {
         worker.send(&ToWorker::Resolving(name), &fds);
     }
 
-    fn start(&mut self, active: &Active, name: NameOf) -> io::Result<io::PipeReader> {
+    fn start(&mut self, active: &Active, name: HostNameIndex) -> io::Result<io::PipeReader> {
         self.reap();
 
         let endpoint =
@@ -68,10 +68,10 @@ impl Resolvers {
             return Err(io::Error::other("too many DNS lookups are pending"));
         }
 
-        let (answer, output) = io::pipe()?;
-        let process = Question::start_hiding(active.loaded().key_files(), name, output)?;
+        let (reader, output) = io::pipe()?;
+        let process = Question::start_with_hidden_keys(active.loaded().key_files(), name, output)?;
         self.running.push(Lookup { process, deadline: now + resolver::LIMIT });
-        Ok(answer)
+        Ok(reader)
     }
 
     pub(super) fn is_idle(&self) -> bool {

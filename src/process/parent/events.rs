@@ -25,7 +25,7 @@ pub(super) struct Events {
     ipsec: Option<Notifications>,
     /// The gossip port, and notifications that a UDP socket on that port was closed, as happens
     /// when Alertmanager exits.
-    exits: Option<(u16, Notifications)>,
+    closed_ports: Option<(u16, Notifications)>,
     container: Option<ContainerEvents>,
 }
 
@@ -39,7 +39,7 @@ impl Events {
             files: Notifications::new("files", files.map_err(Into::into)),
             lacks_watches: false,
             ipsec: None,
-            exits: None,
+            closed_ports: None,
             container: None,
         }
     }
@@ -48,28 +48,28 @@ impl Events {
     /// Call this before a check, so that a change during the check is not missed.
     ///
     /// Returns true if an IPsec policy may have changed.
-    pub(super) fn renew<'a>(
+    pub(super) fn resubscribe<'a>(
         &mut self,
         config: &Config,
         files: impl Iterator<Item = &'a Path>,
     ) -> bool {
         let port = config.gossip_port();
-        if self.exits.as_ref().is_none_or(|(watched, _)| *watched != port) {
+        if self.closed_ports.as_ref().is_none_or(|(watched, _)| *watched != port) {
             let closed = netlink::closed_udp_sockets(port);
-            self.exits = Some((port, Notifications::new("the gossip port", closed)));
+            self.closed_ports = Some((port, Notifications::new("the gossip port", closed)));
         }
 
-        let mut has_ipsec_changed = self.ipsec.as_ref().is_some_and(Notifications::take);
+        let mut has_ipsec_changed = self.ipsec.as_ref().is_some_and(Notifications::drain);
         if self.ipsec.is_none() && config.interface.address.iter().any(|own| own.addr().is_ipv6()) {
             self.ipsec =
                 overlay::ipsec_changes().map(|changes| Notifications::new("IPsec", changes));
             has_ipsec_changed = self.ipsec.is_some();
         }
 
-        if let Some((_, exits)) = &self.exits {
-            exits.take();
+        if let Some((_, closed_ports)) = &self.closed_ports {
+            closed_ports.drain();
         }
-        self.files.take();
+        self.files.drain();
 
         self.lacks_watches = false;
         for file in files {
@@ -83,11 +83,15 @@ impl Events {
         has_ipsec_changed
     }
 
-    /// Like [`Self::renew`], for the container that has the interface. Returns true if something
-    /// may have changed in that container.
-    pub(super) fn renew_container(&mut self, reconciler: &Reconciler, gossip_port: u16) -> bool {
+    /// Like [`Self::resubscribe`], for the container that has the interface. Returns true if
+    /// something may have changed in that container.
+    pub(super) fn resubscribe_container(
+        &mut self,
+        reconciler: &Reconciler,
+        gossip_port: u16,
+    ) -> bool {
         match &self.container {
-            Some(events) if events.is_current(reconciler, gossip_port) => events.take(),
+            Some(events) if events.is_current(reconciler, gossip_port) => events.drain(),
             _ => {
                 self.container = ContainerEvents::subscribe(reconciler, gossip_port);
                 *reconciler.place() != NetnsTarget::Own
@@ -99,7 +103,7 @@ impl Events {
     ///
     /// A namespace that is given by a path must be polled. No event reports its deletion, and a
     /// netlink socket inside it would keep it alive.
-    pub(super) fn cover(&self, place: &NetnsTarget) -> bool {
+    pub(super) fn cover_namespace(&self, place: &NetnsTarget) -> bool {
         *place == NetnsTarget::Own || self.container.is_some()
     }
 
@@ -139,7 +143,7 @@ impl Events {
             () = self.routes.wait() => {}
             () = self.files.wait() => {}
             () = wait(self.ipsec.as_mut()) => {}
-            () = wait(self.exits.as_mut().map(|(_, exits)| exits)) => {}
+            () = wait(self.closed_ports.as_mut().map(|(_, closed_ports)| closed_ports)) => {}
             () = in_container => {}
         }
     }
@@ -147,6 +151,6 @@ impl Events {
     /// Returns true if an interface, an address, a route or a policy rule has changed since the
     /// last call.
     pub(super) fn have_routes_changed(&self) -> bool {
-        self.routes.take()
+        self.routes.drain()
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct NamespaceSockets {
 
 impl NamespaceSockets {
     /// Returns the sockets in the namespace of the interface.
-    pub(super) fn of_member(&self) -> &Sockets {
+    pub(super) fn in_interface_netns(&self) -> &Sockets {
         self.there.as_ref().unwrap_or(&self.here)
     }
 
@@ -37,10 +37,10 @@ pub(super) struct Exposure {
     /// The sockets for which the rules were last derived.
     observed: Option<NamespaceSockets>,
     /// The socket cookies of the listeners that already existed when hushwire started.
-    earlier: Option<Vec<u64>>,
+    initial_listeners: Option<Vec<u64>>,
     /// The socket cookies of the host's listeners while the member was on the overlay. If one
     /// remains after the member has gone, it belongs to another program.
-    neighbours: Vec<u64>,
+    unrelated_listeners: Vec<u64>,
     here: Confinement,
     there: Confinement,
     /// True if the expected member does not listen on its overlay address, but something listens on
@@ -55,7 +55,7 @@ impl Exposure {
         Self { deployment, ..Self::default() }
     }
 
-    pub(super) fn warn_of(&self, outside: Outside) -> Warning {
+    pub(super) fn outside_warning(&self, outside: Outside) -> Warning {
         Warning::outside(outside, &self.deployment)
     }
 
@@ -76,10 +76,15 @@ impl Exposure {
         let own = strict::in_own_namespace(config, shares_netns);
         let is_here = expects_member && observed.there.is_none();
         let here = self.here.update(&own, config, &observed.here, is_here);
-        let all = if config.is_strict() { Strict::Namespace } else { Strict::Off };
-        let there = self.there.update(&all, config, observed.of_member(), expects_member);
+        let interface_strict = if config.is_strict() { Strict::Namespace } else { Strict::Off };
+        let there = self.there.update(
+            &interface_strict,
+            config,
+            observed.in_interface_netns(),
+            expects_member,
+        );
 
-        let sockets = observed.of_member();
+        let sockets = observed.in_interface_netns();
         let own = config.own_address().map(|ip| SocketAddr::new(ip, config.gossip_port()));
         let is_member_missing =
             expects_member && !sockets.tcp.iter().any(|socket| Some(socket.address) == own);
@@ -88,12 +93,12 @@ impl Exposure {
                 socket.address.port() == config.gossip_port() && !socket.address.ip().is_loopback()
             });
 
-        self.earlier.get_or_insert_with(|| observed.listeners_here());
+        self.initial_listeners.get_or_insert_with(|| observed.listeners_here());
         if is_member_missing {
             let confined = if observed.there.is_some() { &there } else { &here };
             self.warning = self.explain_missing_member(config, observed, confined.as_ref());
         } else {
-            self.neighbours = observed.listeners_here();
+            self.unrelated_listeners = observed.listeners_here();
             self.warning = None;
         }
         Some([here, there])
@@ -108,19 +113,20 @@ impl Exposure {
         observed: &NamespaceSockets,
         confined: Option<&Confined>,
     ) -> Option<Warning> {
-        let sockets = observed.of_member();
+        let sockets = observed.in_interface_netns();
         let is_elsewhere = observed.there.is_some();
         if !is_elsewhere && sockets.gossiping().any(|socket| strict::is_outdated(socket.address)) {
-            return Some(self.warn_of(Outside::OutdatedAddress));
+            return Some(self.outside_warning(Outside::OutdatedAddress));
         }
 
         if let Some(socket) = strict::outside_overlays(sockets, config).first() {
             let is_confined = confined.is_some_and(|rules| rules.users.contains(socket.uid));
-            let is_earlier = self.earlier.iter().flatten().any(|cookie| *cookie == socket.cookie);
+            let predates_start =
+                self.initial_listeners.iter().flatten().any(|cookie| *cookie == socket.cookie);
             return Some(match is_confined {
-                true if is_earlier => Warning::not_attached_yet(),
-                true => self.warn_of(Outside::CutOff),
-                false => self.warn_of(Outside::Plaintext),
+                true if predates_start => Warning::not_attached_yet(),
+                true => self.outside_warning(Outside::CutOff),
+                false => self.outside_warning(Outside::Plaintext),
             });
         }
 
@@ -128,7 +134,7 @@ impl Exposure {
             // Look for a gossip port on the host too. Docker may have published it for an
             // Alertmanager container that hushwire does not know.
             let mut on_host = strict::outside_overlays(&observed.here, config);
-            on_host.retain(|socket| !self.neighbours.contains(&socket.cookie));
+            on_host.retain(|socket| !self.unrelated_listeners.contains(&socket.cookie));
             return on_host.first().map(|socket| Warning::port_on_host(socket.address));
         }
 
@@ -158,7 +164,7 @@ impl Exposure {
         let is_unexplained =
             self.warning.as_ref().is_none_or(|known| *known == Warning::not_attached_yet());
         if self.is_member_replaced && is_unexplained {
-            return Some(self.warn_of(Outside::CutOff));
+            return Some(self.outside_warning(Outside::CutOff));
         }
         self.warning.clone()
     }

@@ -17,7 +17,7 @@ pub(super) struct LoadedConfig {
     config: Config,
     key_files: Vec<PathBuf>,
     /// Why the file is not in use, if this is the last good configuration.
-    problem: Option<String>,
+    fallback_reason: Option<String>,
     /// Public keys that the file no longer has. No peer may use them.
     revoked: Revoked,
     /// A memory file in which a worker saves the changes of `wg set` for the next worker. The
@@ -42,7 +42,7 @@ impl LoadedConfig {
             text,
             config,
             key_files,
-            problem: None,
+            fallback_reason: None,
             revoked: Revoked::new(),
             settings: OnceCell::new(),
             loaded_at: clock::unix_time(),
@@ -50,8 +50,8 @@ impl LoadedConfig {
     }
 
     /// Marks this as the fallback for an unusable file.
-    pub(super) fn into_fallback(self, problem: String, revoked: Revoked) -> Self {
-        Self { problem: Some(problem), revoked, ..self }
+    pub(super) fn into_fallback(self, fallback_reason: String, revoked: Revoked) -> Self {
+        Self { fallback_reason: Some(fallback_reason), revoked, ..self }
     }
 
     pub(super) fn text(&self) -> &str {
@@ -65,8 +65,8 @@ impl LoadedConfig {
     }
 
     /// Returns why the configuration file is not in use, if this is the last good copy.
-    pub(super) fn problem(&self) -> Option<&str> {
-        self.problem.as_deref()
+    pub(super) fn fallback_reason(&self) -> Option<&str> {
+        self.fallback_reason.as_deref()
     }
 
     pub(super) fn revoked(&self) -> &Revoked {

@@ -16,7 +16,7 @@ use crate::overlay::{self, Confined, NetnsTarget, Overlay, Reconciler, State};
 use crate::process::channel::ToWorker;
 use crate::process::error::Error;
 use crate::process::join;
-use crate::process::lasting::Lasting;
+use crate::process::lasting::Debounce;
 use crate::sys::tun::Tun;
 
 /// An overlay to put into service.
@@ -41,7 +41,7 @@ pub(super) struct ManagedOverlay {
     container: Option<Endpoint>,
     status: OverlayStatus,
     /// Tracks how long the interface has been waiting for its container for the same reason.
-    waiting: Lasting,
+    waiting: Debounce,
 }
 
 impl ManagedOverlay {
@@ -56,7 +56,7 @@ impl ManagedOverlay {
             reconciler,
             container,
             status: OverlayStatus::default(),
-            waiting: Lasting::default(),
+            waiting: Debounce::default(),
         }
     }
 
@@ -86,7 +86,7 @@ impl ManagedOverlay {
         }
 
         if self.reconciler.has_new_tun() {
-            self.pass_tun_on(service, worker);
+            self.share_tun(service, worker);
         }
         for part in self.reconciler.corrected() {
             warn!("another program had changed {part}: corrected");
@@ -100,7 +100,7 @@ impl ManagedOverlay {
     }
 
     /// Gives the service manager and the worker the present TUN.
-    fn pass_tun_on(&self, service: &Service, worker: Option<&Child>) {
+    fn share_tun(&self, service: &Service, worker: Option<&Child>) {
         let Some(tun) = self.reconciler.tun() else {
             service.remove_stored("tun");
             return;

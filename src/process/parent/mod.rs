@@ -193,8 +193,8 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
     if sandbox::drop_rights(CapabilitySet::empty()).is_ok()
         && let Ok(socket) = inherit::listener(socket)
     {
-        let why = error.to_string();
-        driver::refuse(socket, why.lines().next().unwrap_or_default()).await;
+        let reason = error.to_string();
+        driver::refuse(socket, reason.lines().next().unwrap_or_default()).await;
     }
 }
 
@@ -205,7 +205,7 @@ struct Parent {
     deployment: Deployment,
     /// True if a failed start is retried instead of ending the process, as in a sidecar, whose exit
     /// would mark its pod as not ready.
-    waits_for_fix: bool,
+    retries_failed_start: bool,
     is_watching: bool,
     source: ConfigSource,
     blocked: BlockedPrefixes,
@@ -219,7 +219,7 @@ struct Parent {
     resolvers: Resolvers,
     events: Events,
     /// True if something has happened since the last check.
-    has_news: bool,
+    is_dirty: bool,
     last_check: Instant,
     /// The earliest time of the next check.
     next_check: Instant,
@@ -238,7 +238,7 @@ impl Parent {
         Ok(Self {
             force_docker_plugin: options.docker_plugin,
             shares_netns: mode.shares_netns,
-            waits_for_fix: mode.shares_netns || mode.deployment.is_run(),
+            retries_failed_start: mode.shares_netns || mode.deployment.is_run(),
             deployment: mode.deployment,
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
@@ -252,7 +252,7 @@ impl Parent {
             container_watcher: ContainerWatcher::default(),
             resolvers: Resolvers::default(),
             events: Events::new(),
-            has_news: true,
+            is_dirty: true,
             last_check: Instant::now(),
             next_check: Instant::now(),
             next_repair: Instant::now() + REPAIR_INTERVAL,
@@ -279,8 +279,8 @@ impl Parent {
                 active.publish(&self.status);
             }
 
-            let rests_until = self.rests_until();
-            let next_check = self.next_check.max(rests_until.unwrap_or(self.next_check));
+            let idle_until = self.idle_until();
+            let next_check = self.next_check.max(idle_until.unwrap_or(self.next_check));
             let worker = self.active.as_ref().and_then(Active::worker);
             tokio::select! {
                 _ = signals.terminate.recv() => {
@@ -306,11 +306,11 @@ impl Parent {
                     return Err(Error::Stranded(name));
                 }
                 () = firewall.change() => {
-                    self.has_news = true;
+                    self.is_dirty = true;
                     self.check().await?;
                 }
-                () = self.events.next(), if rests_until.is_some() => self.has_news = true,
-                () = Child::timeout(worker), if rests_until.is_some() => self.has_news = true,
+                () = self.events.next(), if idle_until.is_some() => self.is_dirty = true,
+                () = Child::timeout(worker), if idle_until.is_some() => self.is_dirty = true,
                 () = timer.sleep_until(next_check) => self.check().await?,
             }
         }
@@ -332,18 +332,18 @@ impl Parent {
     }
 
     /// Returns the time of the next check if the parent may rest until then.
-    fn rests_until(&self) -> Option<Instant> {
+    fn idle_until(&self) -> Option<Instant> {
         let is_busy =
             self.startup.is_busy() || self.source.is_changing() || !self.resolvers.is_idle();
-        if self.has_news || is_busy {
+        if self.is_dirty || is_busy {
             return None;
         }
 
         let active = self.active.as_ref()?;
-        if !self.events.cover(active.overlay().reconciler().place()) {
+        if !self.events.cover_namespace(active.overlay().reconciler().place()) {
             return None;
         }
-        active.rests_until()
+        active.idle_until()
     }
 
     /// Stops the worker, which encrypts its buffered gossip for the next start. That start may use
@@ -383,7 +383,9 @@ impl Parent {
     /// Starts the first worker.
     fn start(&mut self) -> Result<(), Error> {
         let started = self.source.read().and_then(|loaded| self.spawn(Attempt::requested(loaded)));
-        started.or_else(|error| self.start_fallback(error)).or_else(|error| self.give_up(error))
+        started
+            .or_else(|error| self.start_fallback(error))
+            .or_else(|error| self.retry_or_fail(error))
     }
 
     /// Reads the file again and starts a worker with it. If that fails, nothing changes.
@@ -422,10 +424,10 @@ impl Parent {
         }
     }
 
-    /// Handles a failed start: schedules a retry if `waits_for_fix` is set, and otherwise returns
-    /// the error.
-    fn give_up(&mut self, error: Error) -> Result<(), Error> {
-        if !self.waits_for_fix {
+    /// Handles a failed start: schedules a retry if `retries_failed_start` is set, and otherwise
+    /// returns the error.
+    fn retry_or_fail(&mut self, error: Error) -> Result<(), Error> {
+        if !self.retries_failed_start {
             return Err(error);
         }
 
@@ -462,7 +464,7 @@ impl Parent {
                 }
             }
             FromWorker::Machine(block) => self.on_keys_read(block).await?,
-            FromWorker::Refused(errors) => self.startup.set_refusal(errors),
+            FromWorker::Refused(errors) => self.startup.set_config_errors(errors),
             // All other messages are accepted only from the active worker.
             _ => {}
         }
@@ -517,9 +519,9 @@ impl Parent {
             return Ok(());
         }
 
-        let is_fallback = attempt.loaded.problem().is_some();
+        let is_fallback = attempt.loaded.fallback_reason().is_some();
         let started = if is_fallback { Err(error) } else { self.start_fallback(error) };
-        started.or_else(|error| self.give_up(error))
+        started.or_else(|error| self.retry_or_fail(error))
     }
 
     /// Puts a worker and its configuration into service. After an error, the previous worker and
@@ -559,14 +561,14 @@ impl Parent {
         }
 
         self.startup.clear_failure();
-        self.has_news = true;
+        self.is_dirty = true;
         if let Some(active) = &mut self.active {
             let outage_log = self.outage_log.open().map(AsFd::as_fd);
             active.hand_over(worker, outage_log, &mut self.service, &self.status);
             if let Some((mut reconciler, _sockets)) = replaced.overlay {
                 reconciler.remove();
             }
-            active.scan_conflicts(self.blocked.open());
+            active.scan_conflicts(self.blocked.warnings());
             self.container_watcher.watch(active.config().interface.netns.as_ref());
         }
 
@@ -693,7 +695,7 @@ impl Parent {
     /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is
     /// down.
     fn reconcile(&mut self) -> Option<overlay::Error> {
-        let blocked = self.events.have_routes_changed().then(|| self.blocked.present());
+        let blocked = self.events.have_routes_changed().then(|| self.blocked.current_prefixes());
         let active = self.active.as_mut()?;
         active.route_removed(self.blocked.routed());
         let pass = active.reconcile(blocked, &self.service);
@@ -727,13 +729,13 @@ impl Parent {
         let elapsed = std::mem::replace(&mut self.last_check, Instant::now()).elapsed();
         self.next_check = Instant::now() + CHECK_INTERVAL;
 
-        let mut is_quiet = self.rests_until().is_some();
-        self.has_news = false;
+        let mut is_idle = self.idle_until().is_some();
+        self.is_dirty = false;
         if let Some(active) = &self.active {
             let files = active.sockets().files().chain(self.source.watched());
-            is_quiet &= !self.events.renew(active.config(), files);
+            is_idle &= !self.events.resubscribe(active.config(), files);
             let port = active.config().gossip_port();
-            is_quiet &= !self.events.renew_container(active.overlay().reconciler(), port);
+            is_idle &= !self.events.resubscribe_container(active.overlay().reconciler(), port);
         }
 
         self.resolvers.reap();
@@ -745,7 +747,7 @@ impl Parent {
             active.poll_alertmanager();
             active.route_removed(self.blocked.routed());
         }
-        if is_quiet && !self.is_reconcile_due() {
+        if is_idle && !self.is_reconcile_due() {
             self.report();
         } else {
             self.reconcile();
@@ -768,7 +770,7 @@ impl Parent {
         }
 
         if active.is_conflict_scan_due() {
-            active.scan_conflicts(self.blocked.open());
+            active.scan_conflicts(self.blocked.warnings());
         }
         if self.next_repair <= Instant::now() {
             self.next_repair = Instant::now() + REPAIR_INTERVAL;
@@ -798,7 +800,7 @@ impl Parent {
         let Some(active) = &mut self.active else { return };
         active.retry_save(&self.source);
 
-        if active.loaded().problem().is_some()
+        if active.loaded().fallback_reason().is_some()
             && !self.startup.is_busy()
             && let Some(loaded) = self.source.poll_repaired()
         {
@@ -838,7 +840,7 @@ impl Parent {
 
         match message {
             FromWorker::Alive => self.service.alive(),
-            FromWorker::Dialed => self.has_news = true,
+            FromWorker::Dialed => self.is_dirty = true,
             FromWorker::Ready(summary) => {
                 active.set_summary(summary);
                 self.report();
@@ -849,7 +851,7 @@ impl Parent {
                     self.reconcile();
                 }
             }
-            FromWorker::ChangePort => sockets::send_other_port(worker, fwmark),
+            FromWorker::ChangePort => sockets::send_ephemeral_port(worker, fwmark),
             FromWorker::TunFailed => {
                 self.reconcile();
             }
@@ -860,7 +862,7 @@ impl Parent {
             FromWorker::Count => {
                 // Only schedule a check, and respond first. The check could block, because another
                 // program can hold the kernel's routing lock for seconds.
-                self.has_news = true;
+                self.is_dirty = true;
                 let reconciler = active.overlay().reconciler();
                 // If the table is missing, report zero. The scheduled check reinstalls the table.
                 let refused = reconciler.refused().unwrap_or_default();
@@ -877,7 +879,9 @@ impl Parent {
     /// stopped.
     fn on_docker_request(&mut self, container: Option<&Endpoint>) {
         if let Some(active) = self.active.as_mut().filter(|active| active.config().docker_plugin) {
-            active.overlay_mut().set_container(container.cloned().filter(container::is_plain));
+            active
+                .overlay_mut()
+                .set_container(container.cloned().filter(container::has_valid_sandbox));
             self.reconcile();
         }
 
@@ -899,7 +903,7 @@ impl Parent {
 
     /// Moves the interface when the container of `netns` has started or stopped.
     fn on_container_change(&mut self, target: Option<NetnsTarget>) {
-        self.has_news = true;
+        self.is_dirty = true;
         let (Some(target), Some(active)) = (target, &mut self.active) else {
             return self.container_watcher.on_exit();
         };

@@ -25,13 +25,13 @@ pub(super) struct OverlayStatus {
     pub(super) poll_interval: Duration,
     /// True if hushwire may report readiness to the service manager: the overlay is up, or waits
     /// for a container.
-    pub(super) can_end_start: bool,
+    pub(super) may_report_ready: bool,
 }
 
 impl OverlayStatus {
     /// Derives the status from the state that a reconciler has returned.
     pub(super) fn of(state: &State, reconciler: &Reconciler) -> Self {
-        let (detail, poll_interval, can_end_start) = match state {
+        let (detail, poll_interval, may_report_ready) = match state {
             State::Up => (String::new(), CHECK_INTERVAL, true),
             State::WithDocker => {
                 ("detached: its container is being started".to_owned(), DOCKER_INTERVAL, true)
@@ -56,6 +56,6 @@ impl OverlayStatus {
 
         let is_up = matches!(state, State::Up);
         let missing = if is_up { reconciler.missing_addresses() } else { Vec::new() };
-        Self { is_up, detail, missing, poll_interval, can_end_start }
+        Self { is_up, detail, missing, poll_interval, may_report_ready }
     }
 }

@@ -54,8 +54,8 @@ impl Service {
     /// Connects to the service manager and takes its descriptors. Call this before opening other
     /// descriptors.
     pub fn connect(environment: &ServiceEnvironment) -> Self {
-        let count =
-            number(&environment.listen_fds).filter(|_| is_us(number(&environment.listen_pid)));
+        let count = parse_number(&environment.listen_fds)
+            .filter(|_| is_own_pid(parse_number(&environment.listen_pid)));
         let names = environment.listen_fdnames.as_deref().unwrap_or_default();
         let stored =
             inherit::take_listen_descriptors(count.unwrap_or(0).try_into().unwrap_or(0), names);
@@ -67,9 +67,10 @@ impl Service {
                 .ok()
         });
 
-        let is_watched =
-            environment.watchdog_pid.is_none() || is_us(number(&environment.watchdog_pid));
-        let watchdog = number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
+        let is_watched = environment.watchdog_pid.is_none()
+            || is_own_pid(parse_number(&environment.watchdog_pid));
+        let watchdog =
+            parse_number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
 
         Self {
             notifier,
@@ -115,7 +116,7 @@ impl Service {
     /// Reports readiness during startup. After startup, it only updates the status line.
     pub fn ready(&mut self, status: String) {
         match self.phase {
-            Phase::Starting => self.end(status),
+            Phase::Starting => self.send_ready(status),
             Phase::Ready | Phase::Reloading => self.status(status),
         }
     }
@@ -142,12 +143,12 @@ impl Service {
     /// Reports the end of a reload, whatever its outcome.
     pub fn reloaded(&mut self, status: String) {
         match self.phase {
-            Phase::Reloading => self.end(status),
+            Phase::Reloading => self.send_ready(status),
             Phase::Starting | Phase::Ready => self.status(status),
         }
     }
 
-    fn end(&mut self, status: String) {
+    fn send_ready(&mut self, status: String) {
         self.send(&format!("READY=1\nSTATUS={}", one_line(&status)));
         self.phase = Phase::Ready;
         self.status = status;
@@ -188,11 +189,11 @@ impl Service {
 }
 
 /// Parses a variable of the service manager. A value that is not a number counts as unset.
-fn number(variable: &Option<String>) -> Option<u64> {
+fn parse_number(variable: &Option<String>) -> Option<u64> {
     variable.as_ref()?.parse().ok()
 }
 
-fn is_us(pid: Option<u64>) -> bool {
+fn is_own_pid(pid: Option<u64>) -> bool {
     pid == Some(std::process::id().into())
 }
 

@@ -56,7 +56,7 @@ pub(super) struct Sockets {
     /// Why metrics are not served, although the configuration has an address for them.
     metrics_problem: Option<Warning>,
     /// Why a removed socket cannot be recreated.
-    problem: Option<String>,
+    restore_problem: Option<String>,
     tcp: TcpPorts,
 }
 
@@ -67,26 +67,26 @@ impl Sockets {
     /// [`Error`] if a port or a file is in use.
     pub(super) async fn open(
         config: &Config,
-        present: Option<(&Config, &Sockets)>,
+        current: Option<(&Config, &Sockets)>,
         service: &mut Service,
     ) -> Result<Self, Error> {
         // Wait for a port in use only at the first start. During a reload, waiting would keep the
         // parent from checking the overlay and the worker.
-        let time = if present.is_none() { PREDECESSOR_TIMEOUT } else { Duration::ZERO };
-        let (metrics, metrics_problem) = bind_metrics(config, present, time).await?;
+        let timeout = if current.is_none() { PREDECESSOR_TIMEOUT } else { Duration::ZERO };
+        let (metrics, metrics_problem) = bind_metrics(config, current, timeout).await?;
 
         let wanted = &config.interface;
-        let control = match present {
+        let control = match current {
             Some((before, sockets)) if before.interface.name == wanted.name => {
                 sockets.control.clone()
             }
-            _ => Listener::shared(bind_control(&wanted.name, time).await?),
+            _ => Listener::shared(bind_control(&wanted.name, timeout).await?),
         };
 
-        let present = present.map(|(_, sockets)| sockets);
-        let (udp, port_problem) = open_udp(config, present, service, time).await?;
-        let docker = open_docker(config, present, service)?;
-        let tcp = TcpPorts::open(wanted, present.map(|present| &present.tcp));
+        let current = current.map(|(_, sockets)| sockets);
+        let (udp, port_problem) = open_udp(config, current, service, timeout).await?;
+        let docker = open_docker(config, current, service)?;
+        let tcp = TcpPorts::open(wanted, current.map(|current| &current.tcp));
 
         Ok(Self {
             udp,
@@ -95,22 +95,22 @@ impl Sockets {
             docker,
             metrics,
             metrics_problem,
-            problem: None,
+            restore_problem: None,
             tcp,
         })
     }
 
     /// Changes the firewall mark of the underlay sockets. After an error, they keep the current
     /// one.
-    pub(super) fn change_fwmark(&self, present: u32, wanted: u32) -> Result<(), Error> {
-        if present == wanted {
+    pub(super) fn change_fwmark(&self, current: u32, wanted: u32) -> Result<(), Error> {
+        if current == wanted {
             return Ok(());
         }
 
         if let Err(error) = self.set_fwmark(wanted) {
             // Roll back, and ignore errors: a socket that refused the new mark still has the old
             // mark.
-            let _ = self.set_fwmark(present);
+            let _ = self.set_fwmark(current);
             return Err(Error::Underlay(error));
         }
         Ok(())
@@ -150,15 +150,15 @@ impl Sockets {
 
         let mut restored = Vec::new();
         let mut problem = None;
-        for (purpose, present, listen) in all {
-            let Some(present) = present.filter(|present| present.file.is_gone()) else { continue };
+        for (purpose, current, listen) in all {
+            let Some(current) = current.filter(|current| current.file.is_gone()) else { continue };
             match listen() {
                 Ok((file, listener)) => {
                     if let Some(worker) = worker {
                         worker.send(&ToWorker::Listen(purpose), &[listener.as_fd()]);
                     }
                     restored.push(file.path().to_owned());
-                    *present = Listener::shared((file, listener));
+                    *current = Listener::shared((file, listener));
                 }
                 // systemd creates the socket's directory. If it was removed, the service's user
                 // lacks the permission to recreate it.
@@ -172,12 +172,12 @@ impl Sockets {
             }
         }
 
-        if problem != self.problem
+        if problem != self.restore_problem
             && let Some(problem) = &problem
         {
             warn!("another program has removed a socket of hushwire: {problem}");
         }
-        self.problem = problem;
+        self.restore_problem = problem;
         restored
     }
 
@@ -243,8 +243,8 @@ impl Sockets {
     }
 
     /// Returns true if every socket is open, and has its file.
-    pub(super) fn are_complete(&self) -> bool {
-        self.problem.is_none() && self.problems().next().is_none()
+    pub(super) fn are_all_open(&self) -> bool {
+        self.restore_problem.is_none() && self.problems().next().is_none()
     }
 
     /// Returns the files of the Unix sockets.
@@ -276,7 +276,7 @@ pub(super) fn send_tcp(worker: &Child, number: usize, is_ipv4: bool, fwmark: u32
 
 /// Opens underlay sockets with another source port, and sends them to the worker, which alone uses
 /// them.
-pub(super) fn send_other_port(worker: &Child, fwmark: u32) {
+pub(super) fn send_ephemeral_port(worker: &Child, fwmark: u32) {
     match Udp::bind(0, fwmark) {
         Ok(udp) => send_port(worker, &udp),
         Err(error) => warn!(%error, "cannot try another source port"),
@@ -291,24 +291,26 @@ fn send_port(worker: &Child, udp: &Udp) {
 /// Returns the UDP sockets of a configuration, and the reason if they are not bound to its port.
 async fn open_udp(
     config: &Config,
-    present: Option<&Sockets>,
+    current: Option<&Sockets>,
     service: &mut Service,
-    time: Duration,
+    timeout: Duration,
 ) -> Result<(Rc<Udp>, Option<String>), Error> {
     let wanted = &config.interface;
-    if let Some(present) = present
-        && present.udp.port() == wanted.listen_port
+    if let Some(current) = current
+        && current.udp.port() == wanted.listen_port
     {
-        return Ok((present.udp.clone(), None));
+        return Ok((current.udp.clone(), None));
     }
 
     // A temporary port is acceptable at the first start, or if we already use one. Any other reload
     // to a port that is in use must fail and change nothing.
-    let may_wait = present.is_none_or(|present| present.port_problem.is_some());
-    match bind_underlay(service, wanted.listen_port, wanted.fwmark, time).await {
+    let may_use_temporary_port = current.is_none_or(|current| current.port_problem.is_some());
+    match bind_underlay(service, wanted.listen_port, wanted.fwmark, timeout).await {
         // As Docker's network driver, continue on a temporary port, so that the container can
         // start. It needs only its address for that, not a working tunnel.
-        Err(Error::Underlay(error)) if config.docker_plugin && may_wait && is_in_use(&error) => {
+        Err(Error::Underlay(error))
+            if config.docker_plugin && may_use_temporary_port && is_in_use(&error) =>
+        {
             let other = Udp::bind(0, wanted.fwmark).map_err(Error::Underlay)?;
             let problem = format!("other machines cannot reach this one yet: {error}");
             Ok((Rc::new(other), Some(problem)))
@@ -320,12 +322,12 @@ async fn open_udp(
 /// Returns the socket of the network driver, if Docker expects one.
 fn open_docker(
     config: &Config,
-    present: Option<&Sockets>,
+    current: Option<&Sockets>,
     service: &mut Service,
 ) -> Result<Option<Rc<Listener>>, Error> {
-    let existing = match present {
-        Some(present) => present.docker.clone(),
-        None => docker_of_manager(service),
+    let existing = match current {
+        Some(current) => current.docker.clone(),
+        None => inherited_docker_socket(service),
     };
 
     Ok(match existing {
@@ -338,7 +340,7 @@ fn open_docker(
 }
 
 /// Returns the socket for Docker that the service manager holds, if there is one.
-fn docker_of_manager(service: &mut Service) -> Option<Rc<Listener>> {
+fn inherited_docker_socket(service: &mut Service) -> Option<Rc<Listener>> {
     let socket = service.take_stored(DOCKER)?;
     let taken = driver::listen_for_manager(socket);
     taken
@@ -354,13 +356,13 @@ fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
     })
 }
 
-/// Creates the control socket of an interface. Retries for `time`, until a killed predecessor has
-/// released it.
+/// Creates the control socket of an interface. Retries for `timeout`, until a killed predecessor
+/// has released it.
 pub(in crate::process) async fn bind_control(
     interface: &str,
-    time: Duration,
+    timeout: Duration,
 ) -> Result<(SocketFile, UnixListener), Error> {
-    retry(time, |error| matches!(error, BindError::InUse(_)), || uapi::listen_for(interface))
+    retry(timeout, |error| matches!(error, BindError::InUse(_)), || uapi::listen_for(interface))
         .await
         .map_err(Error::Control)
 }
@@ -370,7 +372,7 @@ async fn bind_underlay(
     service: &mut Service,
     port: u16,
     fwmark: u32,
-    time: Duration,
+    timeout: Duration,
 ) -> Result<Udp, Error> {
     let stored = [Family::V4, Family::V6].map(|family| service.take_stored(stored_name(family)));
     let stored: Vec<_> = stored.into_iter().flatten().collect();
@@ -384,7 +386,7 @@ async fn bind_underlay(
         }
     }
 
-    retry(time, is_in_use, || Udp::bind(port, fwmark)).await.map_err(Error::Underlay)
+    retry(timeout, is_in_use, || Udp::bind(port, fwmark)).await.map_err(Error::Underlay)
 }
 
 /// Returns the metrics socket, or the reason why there is none yet.
@@ -393,17 +395,17 @@ async fn bind_underlay(
 /// error only if a reload changes the address, and the cause is not a port in use.
 async fn bind_metrics(
     config: &Config,
-    present: Option<(&Config, &Sockets)>,
-    time: Duration,
+    current: Option<(&Config, &Sockets)>,
+    timeout: Duration,
 ) -> Result<(Option<Rc<TcpListener>>, Option<Warning>), Error> {
     let Some(address) = config.metrics else { return Ok((None, None)) };
-    let is_changed = present.is_some_and(|(before, _)| before.metrics != config.metrics);
-    let before = present.and_then(|(_, sockets)| sockets.metrics.clone());
+    let is_changed = current.is_some_and(|(before, _)| before.metrics != config.metrics);
+    let before = current.and_then(|(_, sockets)| sockets.metrics.clone());
     if before.is_some() && !is_changed {
         return Ok((before, None));
     }
 
-    match retry(time, is_in_use, || metrics::listen(address, before.as_deref())).await {
+    match retry(timeout, is_in_use, || metrics::listen(address, before.as_deref())).await {
         Ok(listener) => Ok((Some(Rc::new(listener)), None)),
         Err(error) if is_changed && !is_in_use(&error) => Err(Error::Metrics(error)),
         Err(error) => {
@@ -421,13 +423,13 @@ fn is_in_use(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
 }
 
-/// Retries `bind` for `time` while the address is in use.
+/// Retries `bind` for `timeout` while the address is in use.
 async fn retry<T, E>(
-    time: Duration,
+    timeout: Duration,
     is_in_use: impl Fn(&E) -> bool,
     bind: impl Fn() -> Result<T, E>,
 ) -> Result<T, E> {
-    let until = Instant::now() + time;
+    let until = Instant::now() + timeout;
     loop {
         match bind() {
             Err(error) if is_in_use(&error) && Instant::now() < until => {

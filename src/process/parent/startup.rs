@@ -49,7 +49,7 @@ struct Starting {
     worker: Child,
     attempt: Attempt,
     /// The errors that it has found in the configuration.
-    refusal: Option<String>,
+    config_errors: Option<String>,
     /// `None` while it reads its keys.
     ready: Option<Ready>,
 }
@@ -115,7 +115,7 @@ impl Startup {
         let log_level = self.log_level.as_deref();
         let started = Child::start(&self.config_path, &attempt.loaded, &self.endpoints, log_level);
         let worker = started.map_err(|error| Error::Start("the worker", error))?;
-        self.starting = Some(Starting { worker, attempt, refusal: None, ready: None });
+        self.starting = Some(Starting { worker, attempt, config_errors: None, ready: None });
         Ok(())
     }
 
@@ -151,13 +151,13 @@ impl Startup {
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
         let Some(Starting { worker, ready: None, .. }) = &mut self.starting else { return false };
         worker.tick(elapsed);
-        worker.is_silent_for(START_TIMEOUT)
+        worker.is_unresponsive_for(START_TIMEOUT)
     }
 
     /// Records the errors that the worker reports before it exits.
-    pub(super) fn set_refusal(&mut self, errors: String) {
+    pub(super) fn set_config_errors(&mut self, errors: String) {
         if let Some(starting) = &mut self.starting {
-            starting.refusal = Some(errors);
+            starting.config_errors = Some(errors);
         }
     }
 
@@ -183,10 +183,10 @@ impl Startup {
 
     /// Reaps the worker, which has exited or timed out, and returns the reason.
     pub(super) async fn take_failed(&mut self) -> Option<(Error, Attempt)> {
-        let Starting { mut worker, attempt, refusal, .. } = self.starting.take()?;
-        let error = match refusal {
+        let Starting { mut worker, attempt, config_errors, .. } = self.starting.take()?;
+        let error = match config_errors {
             Some(errors) => Error::Refused(errors),
-            None if worker.is_silent_for(START_TIMEOUT) => Error::Silent(START_TIMEOUT),
+            None if worker.is_unresponsive_for(START_TIMEOUT) => Error::Silent(START_TIMEOUT),
             None => Error::Worker(worker.reap().await),
         };
         Some((error, attempt))

@@ -26,10 +26,10 @@ pub(super) struct TcpPorts {
 
 impl TcpPorts {
     /// Opens the ports of a configuration, and reuses the current ones that it still needs.
-    pub(super) fn open(interface: &Interface, present: Option<&Self>) -> Self {
+    pub(super) fn open(interface: &Interface, current: Option<&Self>) -> Self {
         let mut ports = Self::default();
         for &port in &interface.tcp_ports {
-            let mut existing = present.into_iter().flat_map(|present| &present.open);
+            let mut existing = current.into_iter().flat_map(|current| &current.open);
             match existing.find(|(open, _)| *open == port) {
                 Some(existing) => ports.open.push(existing.clone()),
                 None => match tcp::listen(port, interface.fwmark) {

@@ -78,7 +78,7 @@ fn query(server: SocketAddr, name: &str, kind: u16) -> io::Result<Vec<IpAddr>> {
     let id = getrandom::u32().map_err(io::Error::other)? as u16;
     let request = encode_query(id, name, kind).ok_or(io::ErrorKind::InvalidInput)?;
     let mut response = over_udp(server, &request)?;
-    if number(&response, 2).is_some_and(|flags| flags & TRUNCATED != 0) {
+    if read_u16(&response, 2).is_some_and(|flags| flags & TRUNCATED != 0) {
         // If TCP fails, the records that did fit are better than none.
         response = over_tcp(server, &request).unwrap_or(response);
     }
@@ -125,41 +125,41 @@ fn encode_query(id: u16, name: &str, kind: u16) -> Option<Vec<u8>> {
 
 /// Returns the addresses in a response, or `None` if it is malformed or belongs to another query.
 pub fn parse_response(response: &[u8], id: u16, kind: u16) -> Option<Vec<IpAddr>> {
-    let is_response = number(response, 0)? == id && number(response, 2)? & 0x8000 != 0;
-    let questions = number(response, 4)?;
-    let records = number(response, 6)?;
-    let mut at = 12;
+    let is_response = read_u16(response, 0)? == id && read_u16(response, 2)? & 0x8000 != 0;
+    let questions = read_u16(response, 4)?;
+    let records = read_u16(response, 6)?;
+    let mut offset = 12;
     for _ in 0..questions {
-        at = after_name(response, at)? + 4;
+        offset = skip_name(response, offset)? + 4;
     }
     let mut found = Vec::new();
     for _ in 0..records {
-        at = after_name(response, at)?;
-        let data = at + 10;
-        let end = data + usize::from(number(response, at + 8)?);
+        offset = skip_name(response, offset)?;
+        let data = offset + 10;
+        let end = data + usize::from(read_u16(response, offset + 8)?);
         let address = response.get(data..end)?;
         // Other records, such as a CNAME, may precede the addresses.
-        if number(response, at)? == kind && number(response, at + 2)? == CLASS_IN {
+        if read_u16(response, offset)? == kind && read_u16(response, offset + 2)? == CLASS_IN {
             let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
             found.extend(ipv4.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from)).ok());
         }
-        at = end;
+        offset = end;
     }
     is_response.then_some(found)
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u16> {
-    Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
+fn read_u16(bytes: &[u8], offset: usize) -> Option<u16> {
+    Some(u16::from_be_bytes(bytes.get(offset..offset + 2)?.try_into().ok()?))
 }
 
 /// Returns the position after a name, which ends with an empty label or a pointer (RFC 1035 section
 /// 4.1.4).
-fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
+fn skip_name(bytes: &[u8], mut offset: usize) -> Option<usize> {
     loop {
-        match *bytes.get(at)? {
-            0 => return Some(at + 1),
-            0xC0.. => return Some(at + 2),
-            length => at += 1 + usize::from(length),
+        match *bytes.get(offset)? {
+            0 => return Some(offset + 1),
+            0xC0.. => return Some(offset + 2),
+            length => offset += 1 + usize::from(length),
         }
     }
 }

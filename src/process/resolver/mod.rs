@@ -41,12 +41,12 @@ impl Question {
     /// # Errors
     /// Fails if the process cannot be started.
     pub fn start(name: &str, output: impl Into<Stdio>) -> io::Result<Self> {
-        Self::start_hiding(&[], name, output)
+        Self::start_with_hidden_keys(&[], name, output)
     }
 
     /// Like [`Question::start`], but also hides key files outside the usual directories from the
     /// process.
-    pub(crate) fn start_hiding(
+    pub(crate) fn start_with_hidden_keys(
         key_files: &[PathBuf],
         name: &str,
         output: impl Into<Stdio>,

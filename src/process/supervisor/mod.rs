@@ -109,15 +109,15 @@ impl Supervisor {
 
     /// Reaps the children that have exited. Returns Alertmanager's status if it is among them.
     fn reap_children(&mut self) -> Option<ExitStatus> {
-        let mut of_member = None;
+        let mut member_status = None;
         while let Some((pid, status)) = reap() {
             if pid == self.member {
-                of_member = Some(status);
+                member_status = Some(status);
             } else if Some(pid) == self.tunnel.pid() {
                 self.tunnel.retry_after(&format!("the tunnel has exited ({status})"));
             }
         }
-        of_member
+        member_status
     }
 
     /// Stops the processes that the command has left behind.

@@ -126,8 +126,8 @@ impl Worker {
         environment: &Environment,
         deployment: &Deployment,
     ) -> Result<Option<(Self, Notices)>, Error> {
-        let lost = |error| Error::Start("the worker", error);
-        let start = link.receive().await.map_err(lost)?;
+        let start_error = |error| Error::Start("the worker", error);
+        let start = link.receive().await.map_err(start_error)?;
         let Some((ToWorker::Start { path, revoked }, mut files)) = start else { return Ok(None) };
         let (Some(settings), Some(endpoints), Some(text)) = (files.pop(), files.pop(), files.pop())
         else {
@@ -138,7 +138,8 @@ impl Worker {
         let (mut config, mut keys) = match loader::parse(&text, &path, environment, deployment) {
             Ok(read) => read,
             Err(errors) => {
-                link.send(&FromWorker::Refused(channel::errors(&errors)), &[]).map_err(lost)?;
+                link.send(&FromWorker::Refused(channel::error_text(&errors)), &[])
+                    .map_err(start_error)?;
                 return Ok(None);
             }
         };
@@ -149,15 +150,15 @@ impl Worker {
         let rights = Rights::read(landlock, seccomp);
 
         let public_key = keys.private.public_key();
-        link.send(&FromWorker::PublicKey(public_key), &[]).map_err(lost)?;
-        link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(lost)?;
+        link.send(&FromWorker::PublicKey(public_key), &[]).map_err(start_error)?;
+        link.send(&FromWorker::Machine(config.interface.block), &[]).map_err(start_error)?;
 
         let Some((ToWorker::Serve { sockets, heartbeat }, fds)) =
-            link.receive().await.map_err(lost)?
+            link.receive().await.map_err(start_error)?
         else {
             return Ok(None);
         };
-        let Some((ToWorker::State(state), _)) = link.receive().await.map_err(lost)? else {
+        let Some((ToWorker::State(state), _)) = link.receive().await.map_err(start_error)? else {
             return Ok(None);
         };
 
@@ -173,11 +174,14 @@ impl Worker {
         let paths = Paths::from_sockets(paths.into_iter().flatten().collect());
         let Some(watchdog) = sockets.take(Socket::Watchdog) else { return Ok(None) };
         let outage_log = match sockets.take(Socket::Record) {
-            Some(file) => Some(OutageLog::start(file.into(), unix_time() as u64).map_err(lost)?),
+            Some(file) => {
+                Some(OutageLog::start(file.into(), unix_time() as u64).map_err(start_error)?)
+            }
             None => None,
         };
 
-        let handover = Handover::new(endpoints.try_clone().map_err(lost)?.into(), public_key);
+        let handover =
+            Handover::new(endpoints.try_clone().map_err(start_error)?.into(), public_key);
         let endpoints = EndpointCache::new(endpoints.into());
         let mut device = configure_device(&config, &keys, &endpoints.read())?;
         for gossip in handover.load(&keys.private) {
@@ -219,7 +223,7 @@ impl Worker {
         };
 
         for (purpose, socket) in sockets.0 {
-            worker.listen(purpose, socket).map_err(lost)?;
+            worker.listen(purpose, socket).map_err(start_error)?;
         }
         Ok(Some((worker, notices)))
     }
@@ -257,7 +261,7 @@ impl Worker {
                 () = probe.tick() => {
                     self.monitor.probe_egress(&self.config).await.map_err(|_| Error::PacketLoop)?;
                 }
-                () = heartbeat.tick() => self.beat().await.map_err(|_| Error::PacketLoop)?,
+                () = heartbeat.tick() => self.on_heartbeat().await.map_err(|_| Error::PacketLoop)?,
                 () = self.alarms.health.notified() => {
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
                     self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
@@ -295,7 +299,7 @@ impl Worker {
 
     /// Does the periodic work, and sends the heartbeat. If the packet loop hangs, this blocks too,
     /// and the parent replaces the worker.
-    async fn beat(&mut self) -> Result<(), Ended> {
+    async fn on_heartbeat(&mut self) -> Result<(), Ended> {
         if self.monitor.has_trouble() {
             // Poll while any peer is in trouble. The packet loop announces the end of a fault only
             // if it saw the fault begin, and it can miss a short one.
@@ -312,7 +316,7 @@ impl Worker {
 
     async fn poll_underlay(&mut self) -> Result<(), Ended> {
         let down: Vec<_> = self.monitor.peers_down().copied().collect();
-        self.underlay.poll(&self.config, &down, self.routes.take()).await
+        self.underlay.poll(&self.config, &down, self.routes.drain()).await
     }
 
     /// Follows changes of the network and of the peers' health.
@@ -555,12 +559,12 @@ fn read_config(file: OwnedFd) -> Result<String, Error> {
         .map_err(|error| Error::Start("the worker's copy of the configuration", error))
 }
 
-/// Creates the device of a configuration. `last` has the peers' endpoints as the previous worker
+/// Creates the device of a configuration. `cached` has the peers' endpoints as the previous worker
 /// has cached them.
 fn configure_device(
     config: &Config,
     keys: &Keys,
-    last: &[(PublicKey, SocketAddr)],
+    cached: &[(PublicKey, SocketAddr)],
 ) -> Result<Device, Error> {
     let now = Clock::now();
     let mut device = new_device(Some(config.gossip.clone()))?;
@@ -584,8 +588,8 @@ fn configure_device(
             device.add_allowed_ip(key, *prefix);
         }
 
-        let last = last.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);
-        let learned = last.map(|address| Candidate { address, origin: Origin::Learned });
+        let cached = cached.iter().filter(|(peer, _)| peer == key).map(|(_, at)| *at);
+        let learned = cached.map(|address| Candidate { address, origin: Origin::Learned });
         let literal = peer.udp_endpoints().filter_map(PeerEndpoint::address);
         let literal = literal.map(|address| Candidate { address, origin: Origin::Configured });
         device.set_candidates(now, key, literal.chain(learned).collect());

@@ -26,7 +26,7 @@ use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
-use crate::process::lasting::Lasting;
+use crate::process::lasting::Debounce;
 use crate::text;
 use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 
@@ -49,10 +49,10 @@ pub(super) struct Monitor {
     has_route: bool,
     /// Delays the warning that there is no route, because at boot hushwire can start before the
     /// network.
-    no_route: Lasting,
+    no_route: Debounce,
     /// Delays the warning that a peer leaves connections unanswered, which is normal while its
     /// container is being replaced.
-    unanswered: BTreeMap<PublicKey, Lasting>,
+    unanswered: BTreeMap<PublicKey, Debounce>,
     /// When the interface went down or lost its overlay address; `None` while it works.
     interface_down_since: Option<Instant>,
     /// Unknown keys about which a warning was logged.
@@ -94,7 +94,7 @@ impl Monitor {
             health: BTreeMap::new(),
             awaited: BTreeSet::new(),
             has_route: true,
-            no_route: Lasting::default(),
+            no_route: Debounce::default(),
             unanswered: BTreeMap::new(),
             interface_down_since: None,
             unknown_keys: BTreeSet::new(),
@@ -133,8 +133,8 @@ impl Monitor {
 
         let is_starting = Clock::now() < clock.started + STARTUP_GRACE;
         let before = std::mem::replace(&mut self.health, health.iter().copied().collect());
-        for (key, now) in health {
-            self.log_change(config, key, before.get(&key), now, is_starting);
+        for (key, current) in health {
+            self.log_change(config, key, before.get(&key), current, is_starting);
         }
         self.record_outages(config, state, clock);
         Ok(())
@@ -146,11 +146,11 @@ impl Monitor {
         config: &Config,
         key: PublicKey,
         before: Option<&Condition>,
-        now: Condition,
+        current: Condition,
         is_starting: bool,
     ) {
         let peer: &str = &config.peer_label(&key);
-        let is_up = now.down_since.is_none();
+        let is_up = current.down_since.is_none();
         if is_up && before.is_none_or(|before| before.down_since.is_some()) {
             info!(peer, "peer up");
         }
@@ -162,10 +162,10 @@ impl Monitor {
         }
 
         let is_unanswered =
-            now.symptom.is_some_and(|symptom| symptom.cause == Cause::ConnectionsUnanswered);
-        let has_lasted = self.unanswered.entry(key).or_default().update(is_unanswered);
+            current.symptom.is_some_and(|symptom| symptom.cause == Cause::ConnectionsUnanswered);
+        let is_persistent = self.unanswered.entry(key).or_default().update(is_unanswered);
 
-        let Some(symptom) = now.symptom.filter(|_| self.has_route) else { return };
+        let Some(symptom) = current.symptom.filter(|_| self.has_route) else { return };
         let cause = symptom.cause.label();
         let is_new =
             before.and_then(|before| before.symptom).map(Symptom::label) != Some(symptom.label());
@@ -175,7 +175,7 @@ impl Monitor {
         let is_overdue = is_silent && was_awaited && !is_awaited;
         if is_new && (is_silent && is_awaited || is_unanswered) {
             info!(peer, cause, "waiting for peer: {symptom}");
-        } else if is_new || is_overdue || has_lasted {
+        } else if is_new || is_overdue || is_persistent {
             let state = if is_up { "up" } else { "down" };
             warn!(peer, cause, "peer {state}: {symptom}; `hushwire doctor` finds the cause");
         }
@@ -349,11 +349,11 @@ impl Monitor {
 
         let queries = self.queries.clone();
         let cache = self.cluster.clone();
-        let asked = Clock::now();
+        let requested_at = Clock::now();
         Ok(async move {
             // Holding the lock makes concurrent clients share one query.
             let mut cache = cache.lock().await;
-            if let Some(cached) = cache.as_ref().filter(|cached| asked < cached.expires) {
+            if let Some(cached) = cache.as_ref().filter(|cached| requested_at < cached.expires) {
                 return Ok(cached.cluster.clone());
             }
 
@@ -534,8 +534,12 @@ impl Monitor {
 fn cache_time(cluster: &Cluster) -> Duration {
     let mut reports = cluster.machines.iter().flat_map(|machine| &machine.report);
     let is_direct = |machine: &Machine| machine.report.is_some() && machine.through.is_none();
-    let has_refusal = reports.any(|report| report.gossip_port == GossipPort::Closed);
-    if has_refusal && cluster.machines.iter().all(is_direct) { Duration::ZERO } else { RELAY_PAUSE }
+    let has_closed_port = reports.any(|report| report.gossip_port == GossipPort::Closed);
+    if has_closed_port && cluster.machines.iter().all(is_direct) {
+        Duration::ZERO
+    } else {
+        RELAY_PAUSE
+    }
 }
 
 #[cfg(test)]

@@ -59,12 +59,12 @@ pub(in crate::process) fn status(
         missing: state.missing.clone(),
         mtu: state.mtu,
         other_port: Some(port).filter(|port| *port != config.interface.listen_port),
-        filter: config.filter.as_deref().map(texts),
+        filter: config.filter.as_deref().map(rule_strings),
         refused,
         netns: config.interface.netns.as_ref().map(ToString::to_string),
         attached: state.attached,
         detail: state.detail.clone(),
-        ..of_device(device, config.interface.listen_port)
+        ..interface_from_device(device, config.interface.listen_port)
     };
 
     let mut status = assemble(interface, rights, device, clock);
@@ -106,10 +106,10 @@ fn add_configuration(peer: &mut PeerStatus, config: &Config) {
     let first = block.udp_endpoints().chain(&block.endpoints).next();
     peer.configured_endpoint = first.map(ToString::to_string);
     peer.configured_endpoints = block.endpoints.iter().map(ToString::to_string).collect();
-    peer.allow = block.allow.as_deref().map(texts);
+    peer.allow = block.allow.as_deref().map(rule_strings);
 }
 
-fn texts(rules: &[Rule]) -> Vec<String> {
+fn rule_strings(rules: &[Rule]) -> Vec<String> {
     rules.iter().map(ToString::to_string).collect()
 }
 
@@ -135,7 +135,7 @@ pub(in crate::process) fn bare(
         mtu: state.map_or(0, |state| state.mtu.try_into().unwrap_or(u16::MAX)),
         attached: up,
         detail: detail.to_owned(),
-        ..of_device(&device, listen_port)
+        ..interface_from_device(&device, listen_port)
     };
 
     let status = assemble(interface, rights, &device, clock);
@@ -150,7 +150,7 @@ pub(in crate::process) fn bare(
 }
 
 /// Returns the fields that come from the device; the others are empty.
-fn of_device(device: &Snapshot, listen_port: u16) -> InterfaceStatus {
+fn interface_from_device(device: &Snapshot, listen_port: u16) -> InterfaceStatus {
     let public_key = device.private_key.as_ref().map(|key| key.public_key().to_string());
     InterfaceStatus {
         name: String::new(),
@@ -190,12 +190,12 @@ fn assemble(
         rights: rights.clone(),
         parent: None,
         peers: device.peers.iter().map(|peer| peer_status(peer, &unix)).collect(),
-        drops: by_reason(&device.drops),
+        drops: drops_by_reason(&device.drops),
     }
 }
 
 fn peer_status(peer: &PeerSnapshot, unix: &impl Fn(Instant) -> f64) -> PeerStatus {
-    let mut drops = by_reason(&peer.drops);
+    let mut drops = drops_by_reason(&peer.drops);
     drops.insert("gossip_expired".to_owned(), peer.drops.gossip_expired());
     PeerStatus {
         name: None,
@@ -220,6 +220,6 @@ fn peer_status(peer: &PeerSnapshot, unix: &impl Fn(Instant) -> f64) -> PeerStatu
     }
 }
 
-fn by_reason(drops: &Drops) -> BTreeMap<String, u64> {
+fn drops_by_reason(drops: &Drops) -> BTreeMap<String, u64> {
     drops.iter().map(|(reason, count)| (reason.label().to_owned(), count)).collect()
 }

@@ -75,17 +75,17 @@ impl Settings {
             }
         }
 
-        let instead = match plan(request, port, config.interface.fwmark, &device, &self.removed) {
+        let fix = match plan(request, port, config.interface.fwmark, &device, &self.removed) {
             Ok(changes) => return Ok(changes),
-            Err(instead) => instead,
+            Err(fix) => fix,
         };
 
         let file = config.path.display();
-        match instead {
-            Instead::Write(lines) => warn!(
+        match fix {
+            Fix::AddLines(lines) => warn!(
                 "`wg set` was refused: write this into {file}, then `hushwire reload`:\n{lines}"
             ),
-            Instead::Reload => warn!(
+            Fix::Reload => warn!(
                 "`wg set` was refused: {file} has this peer, and `hushwire reload` brings it back"
             ),
         }
@@ -140,9 +140,9 @@ fn merge(changes: &mut Vec<Change>, mut new: Change) {
 type AllowedIps = BTreeMap<PublicKey, BTreeSet<IpNet>>;
 
 /// What the operator must do instead of a `wg set` that needs the parent's privileges.
-enum Instead {
+enum Fix {
     /// Add these lines to the configuration.
-    Write(String),
+    AddLines(String),
     /// Reload the unchanged configuration.
     Reload,
 }
@@ -158,7 +158,7 @@ fn plan(
     fwmark: u32,
     device: &Snapshot,
     removed: &[Peer],
-) -> Result<Vec<Change>, Instead> {
+) -> Result<Vec<Change>, Fix> {
     let nets = |peer: &PeerSnapshot| (peer.public_key, peer.allowed_ips.iter().copied().collect());
     let present: AllowedIps = device.peers.iter().map(nets).collect();
     let mut wanted = present.clone();
@@ -171,14 +171,14 @@ fn plan(
             Change::PrivateKey(_) => changes.push(change),
             Change::Fwmark(mark) if mark == fwmark => {}
             Change::Fwmark(mark) => {
-                return Err(Instead::Write(format!("[interface]\nfwmark = {mark}")));
+                return Err(Fix::AddLines(format!("[interface]\nfwmark = {mark}")));
             }
             Change::ListenPort(port) if port == port_in_use => {}
             // Only the parent can bind a privileged port, or set the firewall mark of a new socket.
             Change::ListenPort(port)
                 if (1..MIN_UNPRIVILEGED_PORT).contains(&port) || fwmark != 0 =>
             {
-                return Err(Instead::Write(format!("[interface]\nlisten_port = {port}")));
+                return Err(Fix::AddLines(format!("[interface]\nlisten_port = {port}")));
             }
             Change::ListenPort(_) => changes.push(change),
             // `wg setconf` removes all peers, and then adds back those that should stay. So only
@@ -194,7 +194,7 @@ fn plan(
                 if peer.update_only && !wanted.contains_key(&peer.public_key) {
                     continue;
                 }
-                change_nets(&mut wanted, &peer);
+                apply_allowed_ips(&mut wanted, &peer);
 
                 peer.allowed_ips.clear();
                 peer.update_only = true;
@@ -219,12 +219,12 @@ fn plan(
         };
         if !removed.iter().any(is_block) {
             let lines = peer_block(key, nets, present.contains_key(key), &changes);
-            return Err(Instead::Write(lines));
+            return Err(Fix::AddLines(lines));
         }
         needs_reload = true;
     }
     if needs_reload {
-        return Err(Instead::Reload);
+        return Err(Fix::Reload);
     }
 
     let is_removed = |key: &&PublicKey| !wanted.contains_key(key);
@@ -247,7 +247,7 @@ fn peer_block(key: &PublicKey, nets: &BTreeSet<IpNet>, exists: bool, changes: &[
 }
 
 /// Changes the allowed IPs of a peer as [`Change::apply`] does.
-fn change_nets(all: &mut AllowedIps, peer: &PeerChange) {
+fn apply_allowed_ips(all: &mut AllowedIps, peer: &PeerChange) {
     let own = all.entry(peer.public_key).or_default();
     if peer.replace_allowed_ips {
         own.clear();

@@ -33,7 +33,7 @@ pub struct Removed {
     /// The removed addresses, oldest first.
     addresses: Vec<IpAddr>,
     /// The overlay addresses of the last configuration.
-    earlier: Vec<IpNet>,
+    last_configured: Vec<IpNet>,
     /// True if the list has been saved to its file. The file is then authoritative, because an
     /// operator may edit it.
     is_written: bool,
@@ -52,7 +52,7 @@ impl Removed {
         Self {
             path: Self::path_beside(last_known_good),
             addresses: Vec::new(),
-            earlier: last.iter().flat_map(Config::single_addresses).collect(),
+            last_configured: last.iter().flat_map(Config::single_addresses).collect(),
             is_written: true,
         }
     }
@@ -95,8 +95,9 @@ impl Removed {
             }
         }
 
-        let new = std::mem::replace(&mut self.earlier, config.single_addresses().collect());
-        self.addresses.extend(new.iter().map(IpNet::addr));
+        let previous =
+            std::mem::replace(&mut self.last_configured, config.single_addresses().collect());
+        self.addresses.extend(previous.iter().map(IpNet::addr));
 
         let mut known = BTreeSet::new();
         self.addresses.retain(|address| !has_address(config, *address) && known.insert(*address));
@@ -104,8 +105,8 @@ impl Removed {
     }
 
     /// Removes and returns the addresses that other interfaces use.
-    pub(crate) fn release(&mut self, is_of_others: impl Fn(IpAddr) -> bool) -> Vec<IpAddr> {
-        self.addresses.extract_if(.., |address| is_of_others(*address)).collect()
+    pub(crate) fn release(&mut self, is_foreign: impl Fn(IpAddr) -> bool) -> Vec<IpAddr> {
+        self.addresses.extract_if(.., |address| is_foreign(*address)).collect()
     }
 
     /// Writes the list, unless the file is up to date.

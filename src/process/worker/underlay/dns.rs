@@ -22,8 +22,8 @@ use tracing::{debug, info, warn};
 
 use crate::config::model::Config;
 use crate::config::{self, Host, PeerEndpoint, Protocol};
-use crate::process::channel::{FromWorker, Link, NameOf};
-use crate::process::lasting::Lasting;
+use crate::process::channel::{FromWorker, HostNameIndex, Link};
+use crate::process::lasting::Debounce;
 use crate::process::resolver;
 use crate::tunnel::{Candidate, Failing, Origin, PublicKey};
 
@@ -44,7 +44,7 @@ const MAX_CONCURRENT: usize = 32;
 #[derive(Debug)]
 pub(in crate::process::worker) struct Resolved {
     pub(super) peer: PublicKey,
-    name: NameOf,
+    name: HostNameIndex,
     /// At least one address, in order of preference (RFC 6724, sorted by the system's resolver).
     pub(super) addresses: Vec<SocketAddr>,
     /// True if the addresses are not worth logging: only their order has changed, or another
@@ -60,12 +60,12 @@ pub(super) struct Dns {
 
 struct Name {
     peer: PublicKey,
-    at: NameOf,
+    position: HostNameIndex,
     protocol: Protocol,
     addresses: Vec<SocketAddr>,
     refresh: Refresh,
     /// Requests another lookup.
-    again: Arc<Notify>,
+    lookup_request: Arc<Notify>,
     /// Receives the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
     outputs: UnboundedSender<Option<OwnedFd>>,
     task: AbortHandle,
@@ -122,27 +122,33 @@ impl Dns {
             for (endpoint, configured) in peer.endpoints.iter().enumerate() {
                 let PeerEndpoint { host, port, protocol } = configured;
                 let Host::Name(host) = host else { continue };
-                let at = NameOf { peer: index, endpoint };
+                let position = HostNameIndex { peer: index, endpoint };
                 let peer = peer.public_key;
 
                 let (outputs, output) = unbounded_channel();
                 let lookup = Lookup {
-                    at,
+                    position,
                     port: *port,
                     link: link.clone(),
                     permits: permits.clone(),
                     output,
                 };
-                let again = Arc::new(Notify::new());
-                let task = keep_resolved(lookup, host.clone(), peer, again.clone(), sender.clone());
+                let lookup_request = Arc::new(Notify::new());
+                let task = keep_resolved(
+                    lookup,
+                    host.clone(),
+                    peer,
+                    lookup_request.clone(),
+                    sender.clone(),
+                );
 
                 names.push(Name {
                     peer,
-                    at,
+                    position,
                     protocol: *protocol,
                     addresses: Vec::new(),
                     refresh: Refresh::default(),
-                    again,
+                    lookup_request,
                     outputs,
                     task: tokio::spawn(task).abort_handle(),
                 });
@@ -154,7 +160,7 @@ impl Dns {
     /// Resolves the host names of a peer again: their addresses may have changed.
     pub(super) fn resolve_again(&self, peer: &PublicKey) {
         for name in self.names.iter().filter(|name| name.peer == *peer) {
-            name.again.notify_one();
+            name.lookup_request.notify_one();
         }
     }
 
@@ -171,7 +177,7 @@ impl Dns {
                 Protocol::Tcp => failing.tcp,
             });
             if name.refresh.poll(Instant::now(), is_failing, down.contains(&name.peer)) {
-                name.again.notify_one();
+                name.lookup_request.notify_one();
             }
         }
     }
@@ -182,8 +188,8 @@ impl Dns {
     }
 
     /// Receives the output of `hushwire resolve-endpoint` for a name.
-    pub(super) fn receive_output(&self, at: NameOf, output: Option<OwnedFd>) {
-        if let Some(name) = self.names.iter().find(|name| name.at == at) {
+    pub(super) fn receive_output(&self, position: HostNameIndex, output: Option<OwnedFd>) {
+        if let Some(name) = self.names.iter().find(|name| name.position == position) {
             // Fails only when the worker is exiting.
             let _ = name.outputs.send(output);
         }
@@ -204,7 +210,7 @@ impl Dns {
 
     /// Stores the addresses of a name. Returns true if they have changed.
     fn update(&mut self, resolved: &Resolved) -> bool {
-        let Some(name) = self.names.iter_mut().find(|name| name.at == resolved.name) else {
+        let Some(name) = self.names.iter_mut().find(|name| name.position == resolved.name) else {
             return false;
         };
         let before = std::mem::replace(&mut name.addresses, resolved.addresses.clone());
@@ -227,7 +233,8 @@ impl Dns {
                 all.push(Candidate { address, origin: Origin::Configured });
             }
 
-            let is_entry = |name: &&Name| name.peer == peer.public_key && name.at.endpoint == entry;
+            let is_entry =
+                |name: &&Name| name.peer == peer.public_key && name.position.endpoint == entry;
             for &address in self.names.iter().filter(is_entry).flat_map(|name| &name.addresses) {
                 all.push(Candidate { address, origin: Origin::Resolved { entry } });
             }
@@ -248,14 +255,14 @@ async fn keep_resolved(
     mut lookup: Lookup,
     host: String,
     peer: PublicKey,
-    again: Arc<Notify>,
+    lookup_request: Arc<Notify>,
     results: UnboundedSender<Resolved>,
 ) {
     let mut backoff = MIN_BACKOFF;
     let mut is_reported = false;
     // Delay the warning about an unresolved name, because at boot hushwire can start before the
     // name server.
-    let mut unresolved = Lasting::default();
+    let mut unresolved = Debounce::default();
     loop {
         let began = Instant::now();
         let addresses = lookup.run().await;
@@ -267,8 +274,12 @@ async fn keep_resolved(
             Ok(addresses) if is_found => {
                 is_reported = false;
                 // Fails only when the worker is exiting.
-                let _ =
-                    results.send(Resolved { peer, name: lookup.at, addresses, is_known: false });
+                let _ = results.send(Resolved {
+                    peer,
+                    name: lookup.position,
+                    addresses,
+                    is_known: false,
+                });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {
                 info!(name = host, "{UNRESOLVED}")
@@ -276,11 +287,11 @@ async fn keep_resolved(
             Ok(_) => {}
             Err(error) => debug!(name = host, %error, "cannot resolve a host name"),
         }
-        let has_changed = tokio::select! {
-            () = again.notified() => true,
+        let is_requested = tokio::select! {
+            () = lookup_request.notified() => true,
             () = sleep_until(began + backoff), if !is_found => false,
         };
-        if is_found || has_changed {
+        if is_found || is_requested {
             backoff = MIN_BACKOFF;
             // Limit the rate of lookups. Each change of a route can request one, and other programs
             // may change routes continuously.
@@ -293,7 +304,7 @@ async fn keep_resolved(
 
 /// Asks the parent for the addresses of one name.
 struct Lookup {
-    at: NameOf,
+    position: HostNameIndex,
     port: u16,
     link: Arc<Link>,
     permits: Arc<Semaphore>,
@@ -304,7 +315,7 @@ impl Lookup {
     /// Returns the addresses of the name. After a timeout, returns those that have arrived so far.
     async fn run(&mut self) -> io::Result<Vec<SocketAddr>> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
-        self.link.send(&FromWorker::Resolve(self.at), &[])?;
+        self.link.send(&FromWorker::Resolve(self.position), &[])?;
 
         let mut bytes = Vec::new();
         let read = async {
@@ -353,8 +364,9 @@ mod tests {
         let text = format!("192.0.2.1\n{}192.0.2.2\n", "\n".repeat(16 << 10));
         std::thread::spawn(move || io::Write::write_all(&mut writer, text.as_bytes()));
 
-        let (at, permits) = (NameOf { peer: 0, endpoint: 0 }, Semaphore::new(1).into());
-        let mut lookup = Lookup { at, port: 7, link: link.into(), permits, output };
+        let (position, permits) =
+            (HostNameIndex { peer: 0, endpoint: 0 }, Semaphore::new(1).into());
+        let mut lookup = Lookup { position, port: 7, link: link.into(), permits, output };
         assert_eq!(lookup.run().await.unwrap(), ["192.0.2.1:7".parse().unwrap()]);
     }
 }

@@ -21,7 +21,7 @@ use crate::config::model::Config;
 use crate::config::{Mtu, Protocol};
 use crate::overlay::foreign;
 use crate::packets::{Ended, Handle};
-use crate::process::channel::{FromWorker, Link, NameOf};
+use crate::process::channel::{FromWorker, HostNameIndex, Link};
 use crate::process::clock::Clock;
 use crate::process::join;
 use crate::sys::udp::{Paths, Udp};
@@ -70,7 +70,7 @@ impl Underlay {
             tcp.set_addresses(peer.public_key, dns.addresses(peer, Protocol::Tcp));
         }
 
-        let source_port = SourcePort::is_needed(config);
+        let may_rotate = SourcePort::may_rotate(config);
         Self {
             parent,
             packets,
@@ -78,7 +78,7 @@ impl Underlay {
             tcp,
             endpoint_cache,
             uplinks: Uplinks::new(config.interface.fwmark),
-            source_port: source_port.then(|| SourcePort::new(udp.clone(), Clock::now())),
+            source_port: may_rotate.then(|| SourcePort::new(udp.clone(), Clock::now())),
             udp,
             port: config.interface.listen_port,
             paths,
@@ -94,15 +94,15 @@ impl Underlay {
 
     /// Resolves failing host names again, and detects routes that have moved to another uplink.
     ///
-    /// `down` are the peers that are down, and `has_changed` is true after a change of the
+    /// `down` are the peers that are down, and `have_routes_changed` is true after a change of the
     /// machine's interfaces or routes.
     pub(super) async fn poll(
         &mut self,
         config: &Config,
         down: &[PublicKey],
-        has_changed: bool,
+        have_routes_changed: bool,
     ) -> Result<(), Ended> {
-        if has_changed {
+        if have_routes_changed {
             self.has_other_interface = None;
             // After a change of the network, the name server may have become reachable.
             for peer in down {
@@ -114,16 +114,17 @@ impl Underlay {
         let is_online =
             down.is_empty() || *self.has_other_interface.get_or_insert_with(has_network);
 
-        let named = self.dns.peers();
+        let peers_with_names = self.dns.peers();
         let update = move |device: &mut Device, now| {
             device.set_online(is_online);
-            let failing: Vec<_> = named.iter().map(|peer| device.failing(now, peer)).collect();
+            let failing: Vec<_> =
+                peers_with_names.iter().map(|peer| device.failing(now, peer)).collect();
             (device.endpoints(), failing)
         };
         let (endpoints, failing) = self.packets.with(update).await?;
 
         self.dns.refresh(&failing, down);
-        for peer in self.uplinks.moved(endpoints, has_changed) {
+        for peer in self.uplinks.moved_peers(endpoints, have_routes_changed) {
             let label = config.peer_label(&peer);
             info!(peer = label, "the route to the peer leaves by another interface");
             // Send from the new source address, so that the peer learns it.
@@ -176,7 +177,7 @@ impl Underlay {
     }
 
     /// Receives the output of a resolver process that the parent has started.
-    pub(super) fn receive_resolver_output(&self, name: NameOf, output: Option<OwnedFd>) {
+    pub(super) fn receive_resolver_output(&self, name: HostNameIndex, output: Option<OwnedFd>) {
         self.dns.receive_output(name, output);
     }
 
@@ -219,7 +220,7 @@ impl Underlay {
             Mtu::Auto => {
                 let endpoints =
                     config.peers.iter().flat_map(|peer| self.dns.addresses(peer, Protocol::Udp));
-                mtu::of_paths(&self.paths, endpoints, &config.interface)
+                mtu::from_paths(&self.paths, endpoints, &config.interface)
             }
         };
 

@@ -17,7 +17,7 @@ const MAX_DATAGRAM: u32 = 1500;
 ///
 /// Alertmanager's largest gossip datagram is an IPv4 packet of 1433 bytes. It fits without
 /// fragmentation, because an IPv4 path with an MTU of 1500 carries packets of 1440 bytes.
-pub(super) fn of_paths(
+pub(super) fn from_paths(
     paths: &Paths,
     endpoints: impl Iterator<Item = SocketAddr>,
     interface: &Interface,

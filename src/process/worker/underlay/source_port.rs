@@ -34,7 +34,7 @@ pub(super) enum Next {
 impl SourcePort {
     /// Returns true if the source port may rotate, because this machine initiates all its sessions.
     /// Otherwise the port must stay fixed, so that peers can connect to it.
-    pub(super) fn is_needed(config: &Config) -> bool {
+    pub(super) fn may_rotate(config: &Config) -> bool {
         !config.interface.has_endpoint
             && config.peers.iter().any(|peer| peer.udp_endpoints().next().is_some())
     }

@@ -37,19 +37,19 @@ impl Uplinks {
     /// Returns the peers whose egress interface has changed since the last call, and differs from
     /// their ingress interface.
     ///
-    /// `has_changed` is false if the machine has the same routes as at the last call.
-    pub(super) fn moved(
+    /// `have_routes_changed` is false if the machine has the same routes as at the last call.
+    pub(super) fn moved_peers(
         &mut self,
         endpoints: Vec<(PublicKey, Endpoint)>,
-        has_changed: bool,
+        have_routes_changed: bool,
     ) -> Vec<PublicKey> {
-        let mut moved = Vec::new();
+        let mut moved_peers = Vec::new();
         for (peer, Endpoint { address, source, .. }) in endpoints {
             let Some(source) = source else { continue };
             let (to, from) = (address.ip(), source.address);
             let is_known =
                 self.seen.get(&peer).is_some_and(|seen| seen.to == to && seen.from == from);
-            if is_known && !has_changed {
+            if is_known && !have_routes_changed {
                 continue;
             }
 
@@ -60,10 +60,10 @@ impl Uplinks {
             let has_moved =
                 before.is_some_and(|before| before.to == to && before.interface != interface);
             if has_moved && interface != source.interface {
-                moved.push(peer);
+                moved_peers.push(peer);
             }
         }
-        moved
+        moved_peers
     }
 
     /// Returns the index of a datagram's egress interface; `None` without a route.

@@ -42,12 +42,12 @@ impl Backoff {
 
     /// Returns true if the next attempt is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.left(now).is_zero()
+        self.remaining(now).is_zero()
     }
 
     /// Returns the time until the next attempt. The delay is half as long as the failures have
     /// lasted.
-    pub(super) fn left(&self, now: Instant) -> Duration {
+    pub(super) fn remaining(&self, now: Instant) -> Duration {
         let Some(Failures { first, last }) = self.failures else { return Duration::ZERO };
         let max = if self.is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };
         let due = last + ((last - first) / 2).min(max);

@@ -49,7 +49,7 @@ pub(super) struct TcpTransport {
     packets: Commands,
     dialers: HashMap<PublicKey, DialerTask>,
     /// The number that was given to the newest [`DialerTask`].
-    last: usize,
+    last_number: usize,
     unauthenticated: Unauthenticated,
 }
 
@@ -74,7 +74,7 @@ impl TcpTransport {
             link,
             packets,
             dialers: HashMap::new(),
-            last: 0,
+            last_number: 0,
             unauthenticated: Unauthenticated::default(),
         }
     }
@@ -95,8 +95,8 @@ impl TcpTransport {
 
         let (sender, addresses) = watch::channel(addresses);
         let (sockets, opened) = unbounded_channel();
-        self.last += 1;
-        let number = self.last;
+        self.last_number += 1;
+        let number = self.last_number;
         let dialer = Dialer { number, peer, link: self.link.clone(), opened, last_connected: None };
 
         let task = tokio::spawn(dialer.keep_connected(addresses, self.packets.clone()));
@@ -164,12 +164,12 @@ impl Dialer {
                 transport::wait_while_connected(&packets, self.peer).await;
                 backoff.record(Clock::now(), true);
             } else if is_new || backoff.is_due(Clock::now()) {
-                let round = addresses.borrow_and_update().clone();
-                let was_heard = self.connect_and_carry(&packets, round).await;
-                backoff.record(Clock::now(), was_heard);
+                let candidates = addresses.borrow_and_update().clone();
+                let has_received = self.connect_and_carry(&packets, candidates).await;
+                backoff.record(Clock::now(), has_received);
             } else if !is_needed {
                 tokio::select! {
-                    () = sleep(backoff.left(Clock::now())) => {}
+                    () = sleep(backoff.remaining(Clock::now())) => {}
                     () = transport::wait_until_needed(&packets, self.peer) => {}
                     Ok(()) = addresses.changed() => addresses.mark_changed(),
                 }
@@ -181,14 +181,22 @@ impl Dialer {
 
     /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on
     /// it.
-    async fn connect_and_carry(&mut self, packets: &Commands, mut round: Vec<SocketAddr>) -> bool {
+    async fn connect_and_carry(
+        &mut self,
+        packets: &Commands,
+        mut candidates: Vec<SocketAddr>,
+    ) -> bool {
         // Try the address of the previous connection last, because its port may accept connections
         // without leading to the peer.
-        if let Some(last) = round.iter().position(|address| Some(*address) == self.last_connected) {
-            round.rotate_left(last + 1);
+        if let Some(last) =
+            candidates.iter().position(|address| Some(*address) == self.last_connected)
+        {
+            candidates.rotate_left(last + 1);
         }
 
-        let Some((socket, address)) = self.connect_any(packets, round).await else { return false };
+        let Some((socket, address)) = self.connect_any(packets, candidates).await else {
+            return false;
+        };
         self.last_connected = Some(address);
 
         match transport::dialed(packets, self.peer, socket, address).await {
@@ -226,7 +234,8 @@ impl Dialer {
                 has_route = true;
                 transport::set_route(packets, self.peer, true);
             }
-            if let Ok(Some(first)) = timeout(NEXT_ADDRESS_DELAY, first_of(&mut attempts)).await {
+            if let Ok(Some(first)) = timeout(NEXT_ADDRESS_DELAY, first_success(&mut attempts)).await
+            {
                 return Some(first);
             }
         }
@@ -234,7 +243,7 @@ impl Dialer {
         if !has_route {
             transport::set_route(packets, self.peer, false);
         }
-        first_of(&mut attempts).await
+        first_success(&mut attempts).await
     }
 
     /// Begins a connection, with a socket from the parent: setting a firewall mark needs a
@@ -272,7 +281,7 @@ async fn finish_dial(socket: TcpStream, address: SocketAddr) -> Option<(TcpStrea
 }
 
 /// Returns the result of the first attempt that succeeds. Cancel safe.
-async fn first_of<T: 'static>(attempts: &mut JoinSet<Option<T>>) -> Option<T> {
+async fn first_success<T: 'static>(attempts: &mut JoinSet<Option<T>>) -> Option<T> {
     loop {
         if let Ok(Some(result)) = attempts.join_next().await? {
             return Some(result);
