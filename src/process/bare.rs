@@ -48,7 +48,7 @@ const CAPABILITIES: CapabilitySet =
 /// The name of the device, and the descriptors that another program has opened for it.
 #[derive(Clone, Debug)]
 pub struct BareOptions {
-    /// Name of the interface. The name of an adopted TUN takes precedence.
+    /// Name of the interface. If a TUN is adopted, its own name takes precedence.
     pub name: String,
     /// Descriptor of a TUN to adopt (`WG_TUN_FD`). Its MTU stays as it is.
     pub tun: Option<RawFd>,
@@ -297,7 +297,7 @@ impl Bare {
         self.packets.with(apply).await.map_err(io::Error::other)
     }
 
-    /// Follows the MTU of the interface, and whether it is up.
+    /// Applies the interface's current MTU and up/down state to the device.
     async fn follow_interface(&mut self, interface: &InterfaceState) {
         let mtu = interface.mtu.try_into().unwrap_or(u16::MAX);
         if mtu != self.mtu && self.packets.with(move |device, _| device.set_mtu(mtu)).await.is_ok()

@@ -50,7 +50,7 @@ pub enum FromWorker {
     Ready(String),
     /// The packet loop is running. Only sent for the watchdog of the service manager.
     Alive,
-    /// An Alertmanager that the parent does not know of has begun a connection to a peer.
+    /// An Alertmanager that the parent does not know of has opened a connection to a peer.
     Dialed,
     /// No peer responds: requests sockets with another source port.
     ChangePort,
@@ -87,7 +87,8 @@ pub enum ToWorker {
     Port { port: u16, sockets: Vec<Socket> },
     /// The file of a listening socket was recreated: this message carries the new socket.
     Listen(Socket),
-    /// The state of the machine. It comes after [`ToWorker::Serve`], and after each change.
+    /// The state of the machine. The parent sends it after [`ToWorker::Serve`], and after each
+    /// change.
     State(Box<State>),
     /// The response to [`FromWorker::Resolve`]. Its descriptor is a pipe with the output of
     /// `hushwire resolve-endpoint`, and is missing if that process could not be started.
@@ -133,9 +134,9 @@ pub enum Socket {
     Tun,
     Udp4,
     Udp6,
-    /// Accepts connections from peers.
+    /// A listener for TCP connections from peers.
     Tcp,
-    /// Queries the path MTU.
+    /// A socket for querying the path MTU.
     Path,
     Control,
     Docker,
@@ -230,7 +231,7 @@ impl Link {
     }
 }
 
-/// Reads the next message and its descriptors. A message beyond [`MAX_MESSAGE_LEN`] bytes is
+/// Reads the next message and its descriptors. A message longer than [`MAX_MESSAGE_LEN`] bytes is
 /// truncated.
 fn read_message(socket: &OwnedFd) -> io::Result<(Vec<u8>, Vec<OwnedFd>)> {
     // Ask for the length first, because musl would map and unmap a buffer of the maximum size.

@@ -9,9 +9,9 @@ use crate::config::parser;
 use crate::health::status::Status;
 use crate::process::parent::LastKnownGood;
 
-/// A change of the file that the running hushwire has not loaded.
+/// A change to the configuration file that the running hushwire has not loaded.
 pub(crate) struct Drift {
-    /// The running peers that the file no longer has, joined for a message.
+    /// The names of the peers that are still in use but no longer in the file, as one string.
     pub(crate) revoked: String,
 }
 

@@ -24,7 +24,7 @@ pub enum Error {
     /// The configuration has errors that only the worker can find, because it reads the keys.
     #[error("{0}")]
     Refused(String),
-    /// Another hushwire on this machine has an address of the configuration.
+    /// Another hushwire on this machine already uses one of the configured addresses.
     #[error("{0}")]
     Taken(String),
     /// The worker has failed, and has logged the reason.
@@ -82,7 +82,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the error with the fix for a deployment.
+    /// Returns the error message, with the fix that applies to this deployment.
     pub(crate) fn describe(&self, deployment: &Deployment) -> String {
         match self {
             Self::Control(error) => error.describe(deployment),
@@ -101,7 +101,8 @@ impl Error {
         self.lacks_capability() || matches!(self, Self::Configuration(_) | Self::Refused(_))
     }
 
-    /// Returns true if another process has the port or the socket. It may be about to exit.
+    /// Returns true if another process is using the port or the socket. That process may be about
+    /// to exit.
     pub fn is_in_use(&self) -> bool {
         match self {
             Self::Underlay(error) => error.kind() == io::ErrorKind::AddrInUse,

@@ -1,5 +1,5 @@
-//! Detects that a condition has lasted long enough to deserve a warning. Some conditions occur
-//! briefly during every boot or deploy, and are a problem only if they persist.
+//! Debounces warnings: a condition is reported only after it has held for a while. Some conditions
+//! occur briefly during every boot or deploy, and are a problem only if they persist.
 
 use std::time::Duration;
 

@@ -50,7 +50,7 @@ use crate::tunnel::{Device, Gossip};
 
 /// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
 const KEY_COPIES: &str = "/run/hushwire-keys";
-/// Time for a killed predecessor to release its socket and port.
+/// How long to wait for a killed previous hushwire to release its socket and port.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a process on a single-threaded tokio runtime.

@@ -49,7 +49,8 @@ impl Notifications {
         self.next = Instant::now() + MIN_INTERVAL;
     }
 
-    /// Returns true if anything may have changed since the last call.
+    /// Discards the pending notifications. Returns true if anything may have changed since the last
+    /// call.
     pub(super) fn drain(&self) -> bool {
         self.fd().is_none_or(discard_input)
     }

@@ -22,7 +22,7 @@ use crate::sys::readable;
 /// that attempt fails if the other container is not running yet.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
 
-/// Watches the interfaces through which datagrams can leave.
+/// Watches the underlay interfaces of this network namespace.
 pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,

@@ -24,7 +24,7 @@ const CLASS_IN: u16 = 1;
 /// The header flag TC.
 const TRUNCATED: u16 = 0x0200;
 
-/// Returns the addresses of a name from the first server that knows one.
+/// Resolves a name, and returns the addresses from the first server that has any.
 pub(super) fn addresses(name: &str) -> Vec<IpAddr> {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let (servers, search) = parse(&text);

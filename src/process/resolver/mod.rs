@@ -2,9 +2,9 @@
 //! machine.
 //!
 //! The C library's resolver supports several name servers, mDNS and the other sources of
-//! nsswitch.conf(5). The packaged binary is static and has none of that. A name server can also
-//! respond late, never, or with a malicious datagram. So each lookup runs in its own process, which
-//! has no keys and no capabilities: see [`sandbox`].
+//! nsswitch.conf(5). The packaged binary is statically linked, and supports none of these. A name
+//! server can also respond late, never, or with a malicious datagram. So each lookup runs in its
+//! own process, which has no keys and no capabilities: see [`sandbox`].
 
 pub mod dns;
 pub(crate) mod sandbox;

@@ -9,7 +9,7 @@ use crate::config::Environment;
 use crate::process::KEY_COPIES;
 use crate::sys::sandbox::{self, SandboxError};
 
-/// Directories that hold keys, also those of other instances.
+/// Directories that hold keys, including other instances' keys.
 const KEY_DIRECTORIES: [&str; 4] =
     ["/etc/hushwire", "/run/credentials", "/run/secrets", KEY_COPIES];
 /// The sockets of nscd, systemd-resolved, Avahi, SSSD, nslcd and Winbind, which nsswitch.conf(5)

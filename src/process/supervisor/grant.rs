@@ -1,8 +1,8 @@
 //! Decides which ids, home directory and capabilities the command of `hushwire run` gets.
 //!
-//! On a host, it gets those of its user alone. In a container, it also keeps the access to files
-//! that the container would have given it without `run`: a receiver's token that Alertmanager can
-//! no longer read stops all pages.
+//! On a host, the command gets only its user's own privileges. In a container, it also keeps the
+//! file access that it would have had without `run`. Otherwise Alertmanager might be unable to read
+//! a receiver's token, and would send no pages.
 
 use std::ffi::OsString;
 use std::fs;
@@ -16,8 +16,8 @@ use crate::sys::impersonate::Ids;
 use crate::sys::spawn;
 use crate::sys::user::User;
 
-/// Makes a command start with only the [`Grant`] of `user`. Without a user, it keeps the current
-/// one, and gets no capability.
+/// Makes a command start with only the [`Grant`] of `user`. If `user` is `None`, the command runs
+/// as the current user, without capabilities.
 pub(crate) fn run_as(command: &mut Command, user: Option<&User>, deployment: &Deployment) {
     match user.map(|user| Grant::to(user, deployment)) {
         Some(Grant { ids, home, capabilities }) => {
@@ -31,7 +31,7 @@ pub(crate) fn run_as(command: &mut Command, user: Option<&User>, deployment: &De
 struct Grant {
     ids: Ids,
     home: OsString,
-    /// The capabilities that it keeps, if this process has them. Only uid 0 can keep any.
+    /// The capabilities that the command keeps, if this process has them. Only uid 0 can keep any.
     capabilities: CapabilitySet,
 }
 
@@ -42,7 +42,8 @@ impl Grant {
             return Self { ids, home: (&user.home).into(), capabilities: CapabilitySet::empty() };
         }
 
-        // The container has started as root, so subtract what root has for being root.
+        // The container has started as root, so do not pass on root's own home directory and
+        // groups.
         let root = User::root();
         #[expect(clippy::disallowed_methods, reason = "it is Alertmanager's environment")]
         let home = std::env::var_os("HOME").filter(|home| *home != *root.home);
@@ -55,8 +56,8 @@ impl Grant {
 
 /// Returns the user's ids, with the groups that Docker or podman has added to this process.
 fn ids_in_container(user: &User, root: &User) -> Ids {
-    // Some user namespaces forbid any change of the groups. The container's own user would have had
-    // the present ones too.
+    // Some user namespaces forbid any change of the groups. Keep the current groups then, which the
+    // container's own user would have had too.
     if fs::read_to_string("/proc/self/setgroups").is_ok_and(|setting| setting.trim() == "deny") {
         return Ids::with_present_groups(user.uid, user.gid);
     }
@@ -67,7 +68,7 @@ fn ids_in_container(user: &User, root: &User) -> Ids {
     groups.sort_unstable();
     groups.dedup();
 
-    // The kernel refuses the whole list for one unmapped group. The file is missing only if the
+    // The kernel refuses the whole list if one group is unmapped. The file is missing only if the
     // kernel has no user namespaces.
     if let Ok(map) = fs::read_to_string("/proc/self/gid_map") {
         groups.retain(|gid| is_mapped(*gid, &map));

@@ -5,8 +5,8 @@
 //!        └─ exec, which becomes Alertmanager
 //! ```
 //!
-//! It only starts processes, forwards signals and reaps children, as process 1 of a container must.
-//! It reads no key and no packet, and no failure of the tunnel makes it stop Alertmanager.
+//! It only starts processes, forwards signals and reaps children, as PID 1 of a container must. It
+//! reads no key and no packet, and no failure of the tunnel makes it stop Alertmanager.
 #![expect(clippy::disallowed_methods, reason = "the supervisor measures its own timeouts")]
 
 pub(crate) mod grant;
@@ -38,17 +38,18 @@ use tunnel::Tunnel;
 const RARE_SIGNALS: [Signal; 5] =
     [Signal::ABORT, Signal::ALARM, Signal::CONT, Signal::POWER, Signal::WINCH];
 
-/// How long the tunnel keeps running after Alertmanager's exit, to notice it and send the leave
-/// message. A clean exit needs that too: Alertmanager's own message cannot reach the members that
-/// are outside the overlay.
+/// How long the tunnel keeps running after Alertmanager's exit, to notice the exit and send the
+/// leave message. This is needed even after a clean exit: Alertmanager's own message cannot reach
+/// the members that are outside the overlay.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
 /// How long the tunnel may take to stop. The other children then get the same time.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an Alertmanager may outlive its wrapper at a stop.
+/// How long an Alertmanager may take to save its state during a shutdown, after its wrapper script
+/// has exited.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often to check for processes whose exit may send us no signal.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The wait for a signal if no timer is running.
+/// The timeout for waiting for a signal while no restart is scheduled.
 const FOREVER: Duration = Duration::from_secs(i32::MAX as u64);
 
 /// Runs the tunnel and the launcher, and exits with Alertmanager's status. `lock` is the path of
@@ -74,7 +75,7 @@ pub(crate) fn run(
     let status = supervisor.wait_for_member();
     supervisor.stop_rest_of_group();
     supervisor.stop_tunnel();
-    // On a host, the children are the caller's business, and they outlive this process.
+    // On a host, leave the other children running: the caller is responsible for them.
     if *deployment == (Deployment::Run { in_container: true }) || getpid().is_init() {
         supervisor.stop_other_children();
     }
@@ -123,7 +124,8 @@ impl Supervisor {
     /// Stops the processes that the command has left behind.
     ///
     /// A wrapper script without `exec` dies of SIGTERM, while its Alertmanager keeps running. That
-    /// Alertmanager needs time to save its state, and the container ends with this process.
+    /// Alertmanager needs time to save its state, and the container stops as soon as this process
+    /// exits.
     fn stop_rest_of_group(&mut self) {
         // This call fails if the group is empty, as it usually is.
         let _ = kill_process_group(self.member, Signal::TERM);
@@ -161,13 +163,15 @@ impl Supervisor {
         }
     }
 
-    /// Stops what a start script has started before its `exec`, which has ended the script's trap.
-    /// The container would kill those processes, and a socat would leave its socket behind.
+    /// Sends SIGTERM to the background processes that a start script has launched before its
+    /// `exec`. The script cannot stop them, because `exec` has discarded its trap. Without this,
+    /// they would be killed with the container, and socat, for example, would leave its socket file
+    /// behind.
     ///
     /// This never signals our own process group, which may include the caller.
     fn stop_other_children(&self) {
-        // Adopt the children of a subshell that dies, also if another process is process 1. If
-        // that fails, they end with the container.
+        // Become a subreaper, to adopt the children of a dying subshell even if we are not PID 1.
+        // If that fails, they are killed with the container.
         let _ = set_child_subreaper(Some(getpid()));
 
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -182,7 +186,7 @@ impl Supervisor {
             }
 
             for child in children.into_iter().filter(|child| signalled.insert(*child)) {
-                // This fails only without CAP_KILL, of which the start has warned.
+                // This fails only without CAP_KILL, which has already caused a warning at startup.
                 let _ = kill_process(child, Signal::TERM);
             }
             self.signals.wait(EXIT_POLL_INTERVAL);
@@ -204,7 +208,7 @@ impl Supervisor {
     }
 }
 
-/// Collects a child that has exited, if there is one. Process 1 also gets the container's orphans.
+/// Reaps a child that has exited, if there is one. PID 1 also inherits the container's orphans.
 fn reap() -> Option<(Pid, ExitStatus)> {
     let (pid, status) = wait(WaitOptions::NOHANG).ok()??;
     Some((pid, ExitStatus::from_raw(status.as_raw())))

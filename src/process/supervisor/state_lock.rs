@@ -42,7 +42,7 @@ impl StateLock {
         Self { file: opened.ok(), has_warned: false }
     }
 
-    /// Tries to take the lock for the life of this process. Returns true if another process has it.
+    /// Tries to take the lock until this process exits. Returns true if another process holds it.
     pub(super) fn is_held_elsewhere(&mut self) -> bool {
         let Some(file) = &self.file else { return false };
         // A file system without locks must not keep the tunnel down.
