@@ -63,7 +63,7 @@ pub(super) struct Active {
     shares_netns: bool,
     /// The worker's summary of its peers. Empty until packets can pass.
     summary: String,
-    /// True once the tunnel has become ready with this configuration.
+    /// True once the tunnel has become ready with the current configuration.
     has_been_ready: bool,
     /// The first line of the reason why the last reload was refused.
     reload_error: Option<String>,
@@ -108,7 +108,7 @@ impl Active {
         };
 
         // Record the current listeners now, so that an Alertmanager that is already running is not
-        // taken for one that has just started and is joining its peers.
+        // mistaken for a new one that is joining its peers.
         active.poll_alertmanager();
         active
     }
@@ -220,8 +220,8 @@ impl Active {
         service.reloaded(self.status_line());
     }
 
-    /// Routes addresses of removed machines into the interface, while an Alertmanager runs that may
-    /// remember them.
+    /// Routes the addresses of removed machines into the interface. This is needed only while an
+    /// Alertmanager is running, because it may remember those machines.
     pub(super) fn route_removed(&mut self, addresses: BTreeSet<IpNet>) {
         let is_needed = self.member.is_running();
         self.overlay.set_extra_routes(if is_needed { addresses } else { BTreeSet::new() });
@@ -288,9 +288,9 @@ impl Active {
         let has_responsive_worker =
             self.worker.as_ref().is_some_and(|worker| !worker.is_unresponsive_for(Duration::ZERO));
 
-        // With `strict`, keep polling while no Alertmanager runs. The worker reports one that
-        // starts on the overlay. But nothing reports a start outside the overlay, where `strict`
-        // must block the gossip port.
+        // With `strict`, keep polling while no Alertmanager runs. The worker reports an
+        // Alertmanager that starts on the overlay. But nothing reports a start outside the overlay,
+        // where `strict` must block the gossip port.
         let may_start_outside = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
@@ -410,7 +410,7 @@ impl Active {
         !std::mem::replace(&mut self.has_been_ready, true)
     }
 
-    /// Saves the configuration as the last good one, unless it was loaded from that copy.
+    /// Saves the configuration as the last good one, unless it was loaded from the last good copy.
     pub(super) fn save(&mut self, source: &ConfigSource) {
         if self.loaded().fallback_reason().is_some() {
             return;

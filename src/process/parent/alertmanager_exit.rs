@@ -1,5 +1,5 @@
-//! Tells the worker when the local Alertmanager has gone, so that it sends the peers a leave
-//! message.
+//! Tells the worker when the local Alertmanager has exited, so that the worker sends the peers a
+//! leave message.
 //!
 //! Only a closed gossip port or a stopped container counts as an exit. If the parent merely fails
 //! to list the sockets, it reports nothing.

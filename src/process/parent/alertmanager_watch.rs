@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long after its start Alertmanager counts as joining. By then, the worker has ended its
-/// connection attempts to all unreachable peers.
+/// How long after its start Alertmanager counts as joining. By then, the worker has aborted
+/// Alertmanager's connection attempts to all unreachable peers.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the warning stays after the last gossip to a member outside the overlay. Such gossip
 /// can be rare: in a large cluster, Alertmanager probes each member only now and then.
@@ -14,10 +14,11 @@ const STRAY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct MemberWatch {
-    /// The listening sockets at the last poll; `None` before the first.
+    /// The socket cookies of the listeners at the last poll; `None` before the first.
     listeners: Option<Vec<u64>>,
     last_start: Option<Instant>,
-    /// The firewall's count of stray datagrams at the last poll, and when it last increased.
+    /// The firewall's count of stray datagrams (to members outside the overlay) at the last poll,
+    /// and when the count last increased.
     strays: Option<u64>,
     last_stray: Option<Instant>,
 }
@@ -31,14 +32,14 @@ impl MemberWatch {
 
         if is_new {
             self.last_start = Some(Instant::now());
-            // Forget the stray gossip so far, which the previous Alertmanager sent.
+            // Reset the count of stray datagrams, because the previous Alertmanager sent them.
             self.strays = None;
             self.last_stray = None;
         }
         is_new
     }
 
-    /// Returns the time since the last start, if its join may still be under way.
+    /// Returns the time since Alertmanager started, if it may still be joining its peers.
     pub(super) fn joining_for(&self) -> Option<Duration> {
         self.last_start.map(|start| start.elapsed()).filter(|time| *time < JOIN_TIMEOUT)
     }

@@ -25,7 +25,7 @@ use crate::process::join;
 /// to see such a route, to unblock the address.
 const ROUTE_TTL: Duration = Duration::from_secs(120);
 
-/// Tracks the blocked prefixes while other interfaces come and go.
+/// Keeps the blocked prefixes up to date as other interfaces are added and removed.
 pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// When the last machine was removed, or hushwire started.
@@ -86,7 +86,8 @@ impl BlockedPrefixes {
         &self.warnings
     }
 
-    /// Rolls back to a configuration and its removed machines, after another one was refused.
+    /// Rolls back to a configuration and its removed machines, after a new configuration was
+    /// refused.
     pub(super) fn restore(&mut self, config: &Config, removed: Removed) -> BTreeSet<IpNet> {
         self.removed = removed;
         self.apply(config)
@@ -98,7 +99,7 @@ impl BlockedPrefixes {
         self.current_prefixes()
     }
 
-    /// Returns the prefixes to block with the present addresses and routes of the machine.
+    /// Returns the prefixes to block given the machine's current addresses and routes.
     pub(super) fn current_prefixes(&mut self) -> BTreeSet<IpNet> {
         let Self { removed, interfaces, networks, warnings, .. } = self;
         let released = removed.release(|address| foreign::have_route(address, interfaces));

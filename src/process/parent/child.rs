@@ -1,4 +1,4 @@
-//! A worker process, as its parent sees it.
+//! The parent's handle to a worker process.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -18,14 +18,14 @@ use super::loaded_config::LoadedConfig;
 use crate::process::channel::{FromWorker, Link, State, ToWorker};
 use crate::sys::{end_with_starter, readable, watchdog};
 
-/// Time for a worker to exit when hushwire stops. It needs some milliseconds.
+/// How long a worker may take to exit when hushwire stops. It normally needs a few milliseconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A worker process. It is killed when this is dropped.
 pub(super) struct Child {
     process: process::Child,
     link: Link,
-    /// The timer that a serving worker keeps postponing.
+    /// The watchdog timer, which a serving worker keeps resetting.
     watchdog: AsyncFd<OwnedFd>,
     silence: Silence,
     /// The last state that was sent to the worker.
@@ -46,7 +46,7 @@ impl Silence {
         self.0 += time.min(CHECK_INTERVAL);
     }
 
-    /// Resets the time after a sign of life.
+    /// Resets the time to zero, because the worker is responsive.
     fn reset(&mut self) {
         self.0 = Duration::ZERO;
     }
@@ -100,7 +100,7 @@ impl Child {
         self.watchdog.as_fd()
     }
 
-    /// Waits until the watchdog expires; without a worker, forever.
+    /// Waits until the watchdog expires. Never completes if `worker` is `None`.
     pub(super) async fn timeout(worker: Option<&Self>) {
         let Some(worker) = worker else { return std::future::pending().await };
         if let Ok(mut ready) = worker.watchdog.readable().await {
@@ -122,8 +122,8 @@ impl Child {
         self.silence.exceeds(timeout)
     }
 
-    /// Waits for the next message; without a worker, forever. Returns `None` once the worker has
-    /// exited.
+    /// Waits for the next message, and returns `None` once the worker has exited. Never completes
+    /// if `worker` is `None`.
     pub(super) async fn next(worker: Option<&Self>) -> Option<FromWorker> {
         let Some(worker) = worker else { return std::future::pending().await };
         match worker.link.receive().await {

@@ -1,4 +1,4 @@
-//! Where the configuration comes from: the file, or the last good copy while the file is invalid.
+//! Loads the configuration from the file, or from the last good copy while the file is invalid.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -94,8 +94,8 @@ impl ConfigSource {
         Some(loaded.into_fallback(problem, revoked))
     }
 
-    /// Returns the file if it is valid, and unchanged since the last call: an editor may not have
-    /// finished writing.
+    /// Returns the configuration if the file is valid and unchanged since the last call. If the
+    /// file has just changed, an editor may still be writing it.
     pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
         // A read error needs no report: the status already says that the file has errors.
         let text = config::read(&self.path).ok()?;

@@ -1,4 +1,5 @@
-//! Conflicts of the running overlay with other software on the host, which come and go.
+//! Tracks conflicts between the running overlay and other software on the host. They can appear and
+//! disappear at any time.
 //!
 //! No conflict is fatal: the overlay leaves out the conflicting part, and the log and `status`
 //! report the conflict.

@@ -31,7 +31,7 @@ pub(super) fn has_valid_sandbox(container: &Endpoint) -> bool {
 /// Returns the container that had the interface when hushwire exited. `tun` is the interface if it
 /// still exists.
 pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
-    // Without a valid file, the interface shows which container has it.
+    // Ignore errors: without a valid file, the interface's namespace identifies the container.
     let text = file::read(Path::new(FILE), file::MAX_LEN).ok();
     let remembered =
         text.and_then(|text| serde_json::from_slice(&text).ok()).filter(has_valid_sandbox);

@@ -1,6 +1,6 @@
-//! The helper process that queries Docker for the container of `netns`, as the parent sees it.
+//! Manages the helper process that queries Docker for the container that `netns` names.
 //!
-//! The parent never talks to Docker, which may respond slowly. It gets a descriptor of the
+//! The parent never talks to Docker, which may respond slowly. It receives a pidfd for the
 //! container's init process, and opens that process's network namespace.
 
 use std::future::pending;
@@ -82,12 +82,12 @@ impl ContainerWatcher {
     }
 }
 
-/// The process that follows one container. It is killed when this is dropped.
+/// The process that watches one container. It is killed when this is dropped.
 struct Helper {
     container: Container,
     process: Child,
     link: Link,
-    /// True once the watcher process has sent a report.
+    /// True once the process has sent a report.
     has_worked: bool,
 }
 
@@ -153,7 +153,7 @@ impl Drop for Helper {
     }
 }
 
-/// Returns where the interface belongs, as far as it is known without Docker.
+/// Returns the interface's target namespace, as far as it is known without querying Docker.
 pub(super) fn initial_target(netns: Option<&Netns>) -> NetnsTarget {
     match netns {
         None => NetnsTarget::Own,

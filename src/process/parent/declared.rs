@@ -40,8 +40,8 @@ pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
 /// Returns the routes of a configuration, except to subnets in which another interface has an
 /// address.
 ///
-/// Such a route would cut the host off from that subnet. A host route cuts off nothing else, and
-/// always stays.
+/// Such a route would cut the host off from that subnet. A host route affects only one address, so
+/// it is always kept.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
     routes(config)

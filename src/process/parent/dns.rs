@@ -18,7 +18,7 @@ use crate::process::resolver::{self, Question};
 /// The maximum number of concurrent lookups. The worker requests fewer.
 const MAX_PROCESSES: usize = 64;
 
-/// The running processes.
+/// The running resolver processes.
 #[derive(Default)]
 pub(super) struct Resolvers {
     running: Vec<Lookup>,
@@ -43,7 +43,8 @@ impl Resolvers {
             }
         }
 
-        // Respond even after an error, then without a descriptor, because the worker is waiting.
+        // Always respond, because the worker is waiting. After an error, the response has no
+        // descriptor.
         let output = self.start(active, name);
         if let Err(error) = &output {
             warn!(%error, "cannot resolve the name of a peer");

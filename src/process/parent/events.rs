@@ -19,7 +19,7 @@ use crate::sys::netlink::{self, ChangeMonitor};
 pub(super) struct Events {
     routes: Notifications,
     files: Notifications,
-    /// True if the kernel's limit on watched files is reached.
+    /// True if the limit on inotify watches is reached.
     lacks_watches: bool,
     /// `None` unless the overlay has an IPv6 address, and the host uses IPsec.
     ipsec: Option<Notifications>,

@@ -38,8 +38,8 @@ pub(super) struct Exposure {
     observed: Option<NamespaceSockets>,
     /// The socket cookies of the listeners that already existed when hushwire started.
     initial_listeners: Option<Vec<u64>>,
-    /// The socket cookies of the host's listeners while the member was on the overlay. If one
-    /// remains after the member has gone, it belongs to another program.
+    /// The socket cookies of the host's listeners while the member was on the overlay. A listener
+    /// that remains after the member has exited belongs to another program.
     unrelated_listeners: Vec<u64>,
     here: Confinement,
     there: Confinement,
@@ -59,8 +59,8 @@ impl Exposure {
         Warning::outside(outside, &self.deployment)
     }
 
-    /// Returns the rules for hushwire's own namespace and for the interface's; `None` if no socket
-    /// has changed.
+    /// Returns the rules for hushwire's own namespace and for the interface's namespace; `None` if
+    /// no socket has changed.
     pub(super) fn update(
         &mut self,
         config: &Config,

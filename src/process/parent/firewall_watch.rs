@@ -33,8 +33,8 @@ impl FirewallWatch {
         Self { monitor, next: Instant::now() }
     }
 
-    /// Waits until a table of hushwire has changed; without notifications, until the next poll.
-    /// Cancel safe.
+    /// Waits until one of hushwire's tables has changed. If notifications are unavailable, waits
+    /// until the next poll instead. Cancel safe.
     pub(super) async fn change(&mut self) {
         while let Some(monitor) = &self.monitor {
             sleep_until(self.next).await;

@@ -1,4 +1,4 @@
-//! A valid configuration as the parent has read it: for all machines, and without keys.
+//! The parent's view of a valid configuration: it covers all machines, and contains no keys.
 
 use std::cell::OnceCell;
 use std::io;
@@ -24,7 +24,7 @@ pub(super) struct LoadedConfig {
     /// changes last until the next reload. The parent never reads this file.
     settings: OnceCell<OwnedFd>,
     hash: u64,
-    /// The Unix time at which it was read.
+    /// The Unix time at which the configuration was read.
     loaded_at: f64,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Pass {
     /// The number of parts that another program had changed.
     pub(super) corrections: u64,
     pub(super) has_come_up: bool,
-    /// Why the overlay is down. It has been logged.
+    /// Why the overlay is down. This error has already been logged.
     pub(super) error: Option<overlay::Error>,
 }
 
@@ -99,7 +99,7 @@ impl ManagedOverlay {
         }
     }
 
-    /// Gives the service manager and the worker the present TUN.
+    /// Sends the current TUN to the service manager and the worker.
     fn share_tun(&self, service: &Service, worker: Option<&Child>) {
         let Some(tun) = self.reconciler.tun() else {
             service.remove_stored("tun");
@@ -142,7 +142,7 @@ impl ManagedOverlay {
     }
 
     /// Switches to another overlay, and runs `commit` as the last step. After an error, the current
-    /// one stays declared.
+    /// overlay stays in service.
     ///
     /// An interface with a new name comes up beside the old one, whose reconciler is returned for
     /// removal.
@@ -193,7 +193,7 @@ impl ManagedOverlay {
         Ok(replaced)
     }
 
-    /// Declares the interface for a container that Docker is starting, or its removal.
+    /// Assigns the interface to a container that Docker is starting. `None` removes the interface.
     pub(super) fn set_container(&mut self, container: Option<Endpoint>) {
         self.reconciler.set_place(match &container {
             Some(container) => NetnsTarget::Docker {

@@ -1,4 +1,4 @@
-//! The parent: keeps the overlay as declared and a worker running.
+//! The parent: reconciles the overlay and supervises the worker.
 //!
 //! ```text
 //!   file ──text──> parent ──text──> worker: reads the keys, finds its [[peer]] block
@@ -12,7 +12,7 @@
 //! control socket.
 //!
 //! A *check* compares the host with the declared state. It runs twice a second while something is
-//! wrong or in progress. Otherwise the parent *rests*: it checks only every 5 s, and after one of
+//! wrong or in progress. Otherwise the parent is *idle*: it checks only every 5 s, and after one of
 //! its [`Events`] or a status request. Most of the periodic checks skip the overlay, and read only
 //! state for which the kernel sends no events, such as Alertmanager's listeners.
 
@@ -89,17 +89,17 @@ use sockets::Sockets;
 use startup::{Attempt, Startup};
 use state_dir::outage_file::OutageFile;
 
-/// Interval between checks of the overlay and the workers, unless the parent rests.
+/// Interval between checks of the overlay and the workers, unless the parent is idle.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the overlay is reconciled even without an event, because some settings of the
 /// interface can change without causing one.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which an invalid file is read again, and failed writes are retried.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for a replaced worker to send its last responses. It carries packets until then.
+/// How long a replaced worker may take to send its last responses. It carries packets until then.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for which `--watch` keeps the tunnel after SIGTERM, so that Alertmanager can tell its peers
-/// that it leaves.
+/// How long `--watch` keeps the tunnel up after SIGTERM, so that Alertmanager can send its leave
+/// message.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 /// Capabilities for interfaces, addresses, routes and the firewall, and for a port below 1024.
 const BASE_CAPABILITIES: CapabilitySet =
@@ -117,7 +117,7 @@ const NO_DRIVER: &str =
 #[derive(Clone, Debug)]
 pub struct Options {
     pub config: PathBuf,
-    /// True if Docker gives the interface to its containers, even if the file says otherwise.
+    /// True to run as Docker's network driver, even if the configuration file says otherwise.
     pub docker_plugin: bool,
     pub log_level: Option<String>,
     /// `$STATE_DIRECTORY`.
@@ -127,7 +127,7 @@ pub struct Options {
 /// The options for which the public [`Options`] has no field.
 #[derive(Debug, Default)]
 pub(crate) struct Mode {
-    /// Where the key files are, if changed files are to be reloaded.
+    /// `--watch`: reload when a file changes. The environment locates the key files.
     pub(crate) watch: Option<config::Environment>,
     /// `--sidecar`: the network namespace is Alertmanager's own.
     pub(crate) shares_netns: bool,
@@ -185,7 +185,7 @@ pub(crate) fn netns_capabilities(
     }
 }
 
-/// Answers Docker's requests for a moment with the reason why hushwire cannot start. Otherwise
+/// Briefly responds to Docker's requests with the reason why hushwire cannot start. Otherwise
 /// Docker would hang on the socket, which systemd keeps open.
 async fn refuse_docker(socket: OwnedFd, error: &Error) {
     // Drop all capabilities before reading untrusted input; the process is about to exit anyway.
@@ -198,7 +198,7 @@ async fn refuse_docker(socket: OwnedFd, error: &Error) {
     }
 }
 
-/// The event loop. It decides the order of the steps; its parts own the state.
+/// The event loop. It decides the order of the steps; its components own the state.
 struct Parent {
     force_docker_plugin: bool,
     shares_netns: bool,
@@ -218,7 +218,7 @@ struct Parent {
     container_watcher: ContainerWatcher,
     resolvers: Resolvers,
     events: Events,
-    /// True if something has happened since the last check.
+    /// True if an event has occurred since the last check, so the parent must not go idle.
     is_dirty: bool,
     last_check: Instant,
     /// The earliest time of the next check.
@@ -331,7 +331,7 @@ impl Parent {
         self.outage_log.end();
     }
 
-    /// Returns the time of the next check if the parent may rest until then.
+    /// Returns the time of the next check if the parent may stay idle until then.
     fn idle_until(&self) -> Option<Instant> {
         let is_busy =
             self.startup.is_busy() || self.source.is_changing() || !self.resolvers.is_idle();
@@ -392,7 +392,7 @@ impl Parent {
     fn reload(&mut self) {
         self.service.reloading();
         if self.worker().is_some() {
-            // This reload supersedes one that is under way.
+            // This reload supersedes any reload in progress.
             self.startup.cancel();
         }
 
@@ -414,11 +414,12 @@ impl Parent {
         }
     }
 
-    /// Starts a worker with the last good configuration if the file is at fault. Otherwise returns
-    /// the error.
+    /// Starts a worker with the last good configuration if the file has caused the error. Otherwise
+    /// returns the error.
     fn start_fallback(&mut self, error: Error) -> Result<(), Error> {
         match self.source.fallback(&error) {
-            // If the last good copy fails too, report the file's error, which is the one to fix.
+            // If the last good copy fails too, report the file's error, because the operator must
+            // fix the file.
             Some(loaded) => self.spawn(Attempt::requested(loaded)).map_err(|_| error),
             None => Err(error),
         }
@@ -475,8 +476,8 @@ impl Parent {
     async fn on_keys_read(&mut self, block: Option<usize>) -> Result<(), Error> {
         self.startup.set_ready(block);
         // Replacing a worker writes to the disk, and the old worker cannot exit during a write of
-        // its own. So while the disk stalls, let that worker serve, and keep this loop running:
-        // it also feeds the service manager's watchdog.
+        // its own. So while the disk stalls, let that worker serve, and keep the event loop
+        // running, which also feeds the service manager's watchdog.
         if self.worker().is_some() && self.outage_log.start_sync() {
             return Ok(());
         }
@@ -676,7 +677,7 @@ impl Parent {
         }
     }
 
-    /// Tells `hushwire exec` which member this machine is.
+    /// Writes the membership file, which tells `hushwire exec` which member this machine is.
     fn publish_membership(&mut self) -> std::io::Result<()> {
         let membership = self.active.as_ref().and_then(|active| Membership::of(active.config()));
         let path = Membership::path_beside(self.source.last_known_good().path());
@@ -692,8 +693,7 @@ impl Parent {
         published
     }
 
-    /// Corrects the overlay if it is not as declared. Returns the error, already logged, if it is
-    /// down.
+    /// Reconciles the overlay. If the overlay is down, returns the error, which is already logged.
     fn reconcile(&mut self) -> Option<overlay::Error> {
         let blocked = self.events.have_routes_changed().then(|| self.blocked.current_prefixes());
         let active = self.active.as_mut()?;
@@ -795,7 +795,7 @@ impl Parent {
         Ok(())
     }
 
-    /// Retries failed writes, and tries the file again if it was invalid at the start.
+    /// Retries failed writes, and retries the configuration file if it was invalid at startup.
     fn repair(&mut self) {
         let Some(active) = &mut self.active else { return };
         active.retry_save(&self.source);
@@ -804,7 +804,7 @@ impl Parent {
             && !self.startup.is_busy()
             && let Some(loaded) = self.source.poll_repaired()
         {
-            // The next call tries again.
+            // Ignore errors: the next call tries again.
             let _ = self.spawn(Attempt::speculative(loaded));
         }
 
@@ -822,7 +822,7 @@ impl Parent {
         };
 
         let status = worker.reap().await;
-        // A worker that exits with an error has logged it, and the next one would fail the same
+        // A worker that exits with an error has logged it, and its replacement would fail the same
         // way.
         if status.code().is_some_and(|code| code != 0) {
             return Err(Error::Worker(status));
@@ -875,8 +875,8 @@ impl Parent {
         }
     }
 
-    /// Gives the interface to a container that Docker is starting, or takes it from one that has
-    /// stopped.
+    /// Attaches the interface to a container that Docker is starting, or detaches it from a
+    /// container that has stopped.
     fn on_docker_request(&mut self, container: Option<&Endpoint>) {
         if let Some(active) = self.active.as_mut().filter(|active| active.config().docker_plugin) {
             active
@@ -910,8 +910,7 @@ impl Parent {
         self.container_watcher.on_report();
 
         // Poll for Alertmanager's exit before changing the target. While Docker itself is stopping,
-        // it does not report the container's exit, and only the old target's process descriptor
-        // shows it.
+        // it does not report the container's exit, and only the old target's pidfd shows that exit.
         active.poll_alertmanager();
 
         let is_running = matches!(target, NetnsTarget::Of(..));

@@ -42,7 +42,7 @@ pub struct Service {
     status: String,
 }
 
-/// What the service manager knows of hushwire.
+/// The state that was last reported to the service manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Starting,
@@ -107,8 +107,8 @@ impl Service {
     /// Makes the service manager close a stored descriptor.
     pub fn remove_stored(&self, name: &str) {
         if let Some(notifier) = &self.notifier {
-            // A service manager that cannot be reached has stored nothing, and `store` has warned
-            // of that.
+            // A service manager that cannot be reached has stored nothing, and `store` has already
+            // logged a warning.
             let _ = notifier.remove(name);
         }
     }

@@ -101,7 +101,7 @@ impl Sockets {
     }
 
     /// Changes the firewall mark of the underlay sockets. After an error, they keep the current
-    /// one.
+    /// mark.
     pub(super) fn change_fwmark(&self, current: u32, wanted: u32) -> Result<(), Error> {
         if current == wanted {
             return Ok(());
@@ -242,7 +242,7 @@ impl Sockets {
         self.metrics_problem.iter().cloned().chain(port).chain(self.tcp.problems())
     }
 
-    /// Returns true if every socket is open, and has its file.
+    /// Returns true if every socket is open, and no socket file is missing.
     pub(super) fn are_all_open(&self) -> bool {
         self.restore_problem.is_none() && self.problems().next().is_none()
     }
@@ -274,8 +274,8 @@ pub(super) fn send_tcp(worker: &Child, number: usize, is_ipv4: bool, fwmark: u32
     worker.send(&ToWorker::Tcp(number), &fds);
 }
 
-/// Opens underlay sockets with another source port, and sends them to the worker, which alone uses
-/// them.
+/// Opens underlay sockets with another source port, and sends them to the worker. The parent keeps
+/// no copy.
 pub(super) fn send_ephemeral_port(worker: &Child, fwmark: u32) {
     match Udp::bind(0, fwmark) {
         Ok(udp) => send_port(worker, &udp),
@@ -307,7 +307,7 @@ async fn open_udp(
     let may_use_temporary_port = current.is_none_or(|current| current.port_problem.is_some());
     match bind_underlay(service, wanted.listen_port, wanted.fwmark, timeout).await {
         // As Docker's network driver, continue on a temporary port, so that the container can
-        // start. It needs only its address for that, not a working tunnel.
+        // start. To start, the container needs only its address, not a working tunnel.
         Err(Error::Underlay(error))
             if config.docker_plugin && may_use_temporary_port && is_in_use(&error) =>
         {
@@ -356,8 +356,8 @@ fn underlay(udp: &Udp) -> impl Iterator<Item = (Socket, BorrowedFd<'_>)> {
     })
 }
 
-/// Creates the control socket of an interface. Retries for `timeout`, until a killed predecessor
-/// has released it.
+/// Creates the control socket of an interface. Retries for `timeout`, in case a killed previous
+/// hushwire has not released the socket yet.
 pub(in crate::process) async fn bind_control(
     interface: &str,
     timeout: Duration,

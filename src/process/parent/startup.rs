@@ -14,8 +14,8 @@ use super::loaded_config::LoadedConfig;
 use super::service::Service;
 use crate::process::error::Error;
 
-/// Time for a new worker to read its keys, or for the disk to respond. The service manager waits
-/// for 10 s.
+/// How long a new worker may take to read its keys, or the disk to respond. The service manager
+/// waits for 10 s.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a first start keeps retrying while its port or socket is in use. Including the first
 /// and last attempts, the start stays within the service manager's timeout of 10 s.
@@ -48,9 +48,9 @@ impl Attempt {
 struct Starting {
     worker: Child,
     attempt: Attempt,
-    /// The errors that it has found in the configuration.
+    /// The errors that the worker has found in the configuration.
     config_errors: Option<String>,
-    /// `None` while it reads its keys.
+    /// `None` while the worker reads its keys.
     ready: Option<Ready>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Startup {
     /// parent never reads this file.
     endpoints: OwnedFd,
     starting: Option<Starting>,
-    /// A first start that waits because another process has its port or socket.
+    /// A first start that will be retried, because another process is using its port or socket.
     delayed: Option<Attempt>,
     delayed_since: Option<Instant>,
     last_restart: Option<Instant>,
@@ -175,7 +175,8 @@ impl Startup {
         ready.is_some_and(|ready| ready.stall_at.take_if(|at| *at <= Instant::now()).is_some())
     }
 
-    /// Takes the worker and its block, if it has read its keys.
+    /// Takes the worker, its attempt and the index of its `[[peer]]` block, if it has read its
+    /// keys.
     pub(super) fn take_ready(&mut self) -> Option<(Child, Attempt, Option<usize>)> {
         let starting = self.starting.take_if(|starting| starting.ready.is_some())?;
         Some((starting.worker, starting.attempt, starting.ready?.block))

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{self, Environment, Netns, Site, parser};
 
-/// The version of each file; `None` for one that is missing or out of reach.
+/// The version of each file; `None` if the file is missing or inaccessible.
 type Fingerprint = Vec<Option<Version>>;
 
 #[derive(PartialEq)]
@@ -62,8 +62,8 @@ impl Watch {
         self.loaded = self.fingerprint();
     }
 
-    /// Returns true if a file has changed, and has been stable since the last poll: a writer may
-    /// not have finished.
+    /// Returns true if a file has changed, and has been stable since the last poll. The delay lets
+    /// a writer finish.
     pub(super) fn has_changed(&mut self) -> bool {
         let now = self.fingerprint();
         let before = std::mem::replace(&mut self.polled, now);

@@ -22,7 +22,7 @@ pub(crate) struct OutageFile {
     path: PathBuf,
     /// `None` before the first worker.
     file: Option<File>,
-    /// Closes when the write of [`Self::start_sync`] has ended.
+    /// A channel that closes when the write of [`Self::start_sync`] has finished.
     sync: Option<oneshot::Receiver<()>>,
 }
 
@@ -35,7 +35,7 @@ impl OutageFile {
         &self.path
     }
 
-    /// Writes a heartbeat through to the disk in another thread, unless one is doing that already.
+    /// Writes and syncs a heartbeat in a background thread, unless a sync is already in progress.
     /// Returns false if there is nothing to wait for.
     ///
     /// This finds out whether the disk responds, without blocking the caller.
@@ -45,7 +45,7 @@ impl OutageFile {
         {
             let (sender, receiver) = oneshot::channel();
             let thread = thread::Builder::new().spawn(move || {
-                // An error is a response too.
+                // Ignore errors: even a failed write shows that the disk is not stalled.
                 let _ = heartbeat(RunState::Running).write(&file).and_then(|()| file.sync_data());
                 drop(sender);
             });
@@ -54,7 +54,8 @@ impl OutageFile {
         self.sync.is_some()
     }
 
-    /// Waits until the disk has responded to [`Self::start_sync`]; without such a write, forever.
+    /// Waits until the disk has responded to [`Self::start_sync`]. Never completes if no sync is in
+    /// progress.
     pub(crate) async fn synced(&mut self) {
         let Some(sync) = &mut self.sync else { return std::future::pending().await };
         let _closed = sync.await;

@@ -16,7 +16,7 @@ use crate::config::model::Config;
 use crate::config::parser;
 use crate::sys::file;
 
-/// Beyond this number, the oldest addresses are unblocked.
+/// The maximum length of the list. Beyond it, the oldest addresses are unblocked.
 const MAX_ADDRESSES: usize = 1000;
 /// The maximum size of the list, in bytes.
 const MAX_FILE_LEN: usize = 64 << 10;
@@ -128,7 +128,7 @@ impl Removed {
     }
 }
 
-/// Returns true if a machine of the configuration has this address, or a subnet with it.
+/// Returns true if a machine of the configuration has this address, or a subnet that contains it.
 fn has_address(config: &Config, address: IpAddr) -> bool {
     config.peers.iter().flat_map(|peer| &peer.allowed_ips).any(|net| net.contains(&address))
         || config.own_addresses().contains(&address)
