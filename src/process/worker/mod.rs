@@ -66,7 +66,7 @@ pub fn run(environment: &Environment) -> Result<(), Error> {
     run_in(&Deployment::Unknown, environment)
 }
 
-/// Like [`run`], with the advice for a deployment.
+/// Like [`run`], but error messages give the advice for this deployment.
 pub(crate) fn run_in(deployment: &Deployment, environment: &Environment) -> Result<(), Error> {
     sandbox::drop_rights(CapabilitySet::empty()).map_err(Error::Sandbox)?;
     // Set the process name. The parent runs /proc/self/exe, so `ps` and `ss` would show `exe`. A
@@ -108,7 +108,7 @@ struct Worker {
     handover: Handover,
     packets: Arc<Handle>,
     alarms: Arc<Alarms>,
-    /// How often the parent wants to hear that the packet loop is running.
+    /// How often to send the parent a heartbeat, which shows that the packet loop is running.
     heartbeat: Option<Duration>,
     routes: Notifications,
     underlay: Underlay,
@@ -301,8 +301,8 @@ impl Worker {
     /// and the parent replaces the worker.
     async fn on_heartbeat(&mut self) -> Result<(), Ended> {
         if self.monitor.has_trouble() {
-            // Poll while any peer is in trouble. The packet loop announces the end of a fault only
-            // if it saw the fault begin, and it can miss a short one.
+            // Poll while any peer is down or has a symptom. The packet loop announces the end of a
+            // fault only if it saw the fault begin, and it can miss a short one.
             self.poll().await?;
         } else {
             self.poll_underlay().await?;
@@ -319,7 +319,7 @@ impl Worker {
         self.underlay.poll(&self.config, &down, self.routes.drain()).await
     }
 
-    /// Follows changes of the network and of the peers' health.
+    /// Polls the underlay and the peers' health, and reacts to changes.
     async fn poll(&mut self) -> Result<(), Ended> {
         self.poll_underlay().await?;
         self.monitor.poll(&self.config, &self.state, &self.clock).await?;
@@ -424,8 +424,8 @@ impl Worker {
                 // There may have been no route to the peer before, and so no path MTU.
                 self.underlay.update_mtu(&self.config).await;
             }
-            // Nothing to do: this event covers only UDP, and `poll` already resolves the host names
-            // of any failing transport again.
+            // Nothing to do: this event covers only UDP, and `poll` already re-resolves the host
+            // names of any failing transport.
             Event::Unanswered { .. } => {}
             Event::Question { from, number, room, text } => {
                 if let Some(text) =

@@ -140,7 +140,7 @@ impl Monitor {
         Ok(())
     }
 
-    /// Logs that a peer has come up, gone down, or has another problem than before.
+    /// Logs that a peer has come up, gone down, or has a different problem than before.
     fn log_change(
         &mut self,
         config: &Config,
@@ -169,8 +169,8 @@ impl Monitor {
         let cause = symptom.cause.label();
         let is_new =
             before.and_then(|before| before.symptom).map(Symptom::label) != Some(symptom.label());
-        // The startup grace period excuses only silence. Other causes are faults even if the peer
-        // has not started yet.
+        // The startup grace period applies only to a silent peer. Other causes are faults even if
+        // the peer has not started yet.
         let is_silent = symptom.cause == Cause::Silent;
         let is_overdue = is_silent && was_awaited && !is_awaited;
         if is_new && (is_silent && is_awaited || is_unanswered) {
@@ -181,7 +181,7 @@ impl Monitor {
         }
     }
 
-    /// Passes the peers with which gossip fails to the outage log.
+    /// Records in the outage log which peers gossip currently cannot reach.
     pub(super) fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
         let now = Clock::now();
         let wall = clock.wall();
@@ -212,8 +212,7 @@ impl Monitor {
         }
     }
 
-    /// Returns the reason of the highest precedence why gossip with a peer fails; `None` if it
-    /// passes.
+    /// Returns the highest-precedence reason why gossip with a peer fails; `None` if gossip works.
     fn strongest_evidence(&self, config: &Config, state: &State, peer: &Peer) -> Option<Evidence> {
         let Condition { down_since, symptom } = *self.health.get(&peer.public_key)?;
         let mut found = Vec::new();
@@ -266,8 +265,8 @@ impl Monitor {
         }
     }
 
-    /// Queries all machines, and logs the names of those whose member has not moved to the overlay
-    /// yet.
+    /// Queries all machines, and logs the names of the machines whose member has not moved to the
+    /// overlay yet.
     pub(super) async fn log_members_outside(
         &self,
         config: &Config,
@@ -492,7 +491,7 @@ impl Monitor {
     }
 
     /// Returns the key by which other machines know this one. During a key rotation, that is the
-    /// first of two.
+    /// first of its two keys.
     async fn own_key(&self, config: &Config) -> Result<Option<PublicKey>, Ended> {
         match config.interface.public_key {
             Some(key) => Ok(Some(key)),

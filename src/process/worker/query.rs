@@ -17,8 +17,8 @@ use crate::tunnel::{Device, PublicKey};
 
 /// How long to wait for direct responses, and then again for relayed responses.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(250);
-/// The time limit of a query, including its wait for earlier queries. It is below the 2 s for which
-/// clients of the control socket wait.
+/// The time limit of a query, including its wait for earlier queries. It is below the control
+/// socket clients' timeout of 2 s.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(1600);
 /// The pause after a query, which keeps us below a peer's limit of 16 requests a second.
 const PAUSE: Duration = Duration::from_millis(70);
@@ -65,8 +65,8 @@ impl QueryRunner {
         Self { received: sender, fanout: Arc::new(Mutex::new(fanout)) }
     }
 
-    /// Passes a response to the running query. `origin` is its author, if the peer has only relayed
-    /// it.
+    /// Passes a response to the running query. If `peer` has only relayed the response, `origin` is
+    /// the machine that sent it.
     pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
         let response = Response { value, relay: origin.map(|_| peer) };
         // Drop the response if the queue is full, which happens only while no query is reading it.
@@ -143,7 +143,7 @@ impl Fanout {
         Ok(responses)
     }
 
-    /// Sends the request to a peer, or through it to `target`.
+    /// Sends the request to `peer`. If `target` is set, `peer` relays the request to that machine.
     async fn send<T>(
         &mut self,
         query: &Query<T>,

@@ -17,7 +17,7 @@ use crate::tunnel::{Condition, Device, Drops, PeerSnapshot, PublicKey, Snapshot}
 pub(in crate::process) struct Reading {
     snapshot: Snapshot,
     symptoms: Symptoms,
-    /// For how long peers have had no TCP connection, by their public keys in base64.
+    /// How long each peer has been without a TCP connection, keyed by its base64 public key.
     unconnected: BTreeMap<String, Duration>,
 }
 

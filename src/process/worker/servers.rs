@@ -24,7 +24,7 @@ use crate::process::channel::{FromWorker, Link, Socket};
 
 /// Maximum number of queued requests, for the control socket and for Docker each.
 const MAX_QUEUED: usize = 16;
-/// Time to send the outcome of a reload to a client.
+/// The timeout for sending the outcome of a reload to a client.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(super) struct Servers {
@@ -128,7 +128,7 @@ impl Servers {
         }
     }
 
-    /// Leaves new requests to the next worker.
+    /// Stops accepting requests, so that the next worker gets them.
     ///
     /// Requests that Docker has already sent are still handled, because Docker would retry them
     /// without their body.
@@ -180,7 +180,7 @@ impl Servers {
     }
 
     /// Responds to Docker, or first asks the parent to move the interface. `attached` is the
-    /// container that has it.
+    /// container that has the interface.
     pub(super) fn handle_docker(
         &mut self,
         driver::Call { request, reply }: driver::Call,

@@ -1,7 +1,7 @@
 //! The changes of `wg set`, which last until the next reload or restart.
 //!
-//! The worker accepts what it can change without privileges. A new peer or address needs a route
-//! and a firewall rule, which only the configuration can add.
+//! The worker accepts only changes that need no privileges. A new peer or address needs a route and
+//! a firewall rule, which only the configuration can add.
 //!
 //! A memory file holds the changes for the worker that replaces this one after a crash. The parent
 //! keeps the file until the configuration is reloaded, but never reads it, because it may contain
@@ -92,7 +92,7 @@ impl Settings {
         Err(Errno::NotPermitted)
     }
 
-    /// Removes a peer from the configuration in use, and remembers that the file has it.
+    /// Removes a peer from the configuration in use, and remembers that it is still in the file.
     pub(super) fn remove_peer(&mut self, config: &mut Config, key: &PublicKey) {
         self.removed.extend(config.peers.extract_if(.., |peer| peer.public_key == *key));
     }
@@ -139,7 +139,7 @@ fn merge(changes: &mut Vec<Change>, mut new: Change) {
 /// The allowed IPs of each peer.
 type AllowedIps = BTreeMap<PublicKey, BTreeSet<IpNet>>;
 
-/// What the operator must do instead of a `wg set` that needs the parent's privileges.
+/// The fix to suggest when a `wg set` is refused because it needs the parent's privileges.
 enum Fix {
     /// Add these lines to the configuration.
     AddLines(String),

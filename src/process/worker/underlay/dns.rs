@@ -32,7 +32,7 @@ const UNRESOLVED: &str =
 /// The delay between the first two lookups of a name. It doubles each time.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest delay between lookups. It is short, so that peers connect soon after the name server
-/// is back, which after a power cut can be the last machine to start.
+/// is back. After a power cut, the name server can be the last machine to start.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The longest delay between lookups of a name whose transport fails, while the peer is up over the
 /// other transport.
@@ -66,7 +66,8 @@ struct Name {
     refresh: Refresh,
     /// Requests another lookup.
     lookup_request: Arc<Notify>,
-    /// Receives the output of `hushwire resolve-endpoint`, or `None` if that could not be started.
+    /// Passes the task the output of `hushwire resolve-endpoint`, or `None` if that process could
+    /// not be started.
     outputs: UnboundedSender<Option<OwnedFd>>,
     task: AbortHandle,
 }

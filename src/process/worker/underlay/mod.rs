@@ -92,7 +92,8 @@ impl Underlay {
         self.port
     }
 
-    /// Resolves failing host names again, and detects routes that have moved to another uplink.
+    /// Re-resolves the host names of failing endpoints, and detects routes that have moved to
+    /// another uplink.
     ///
     /// `down` are the peers that are down, and `have_routes_changed` is true after a change of the
     /// machine's interfaces or routes.
@@ -152,8 +153,8 @@ impl Underlay {
 
     /// Listens on another UDP port, and returns its number. Port 0 chooses a free port.
     pub(super) async fn set_listen_port(&mut self, port: u16) -> io::Result<u16> {
-        // Reuse the original sockets for their port. It cannot be bound again, because the parent
-        // still holds them.
+        // When returning to the original port, reuse its sockets. The port cannot be bound again,
+        // because the parent still holds those sockets.
         let udp =
             if port == self.udp.port() { self.udp.clone() } else { Arc::new(Udp::bind(port, 0)?) };
 

@@ -1,4 +1,4 @@
-//! The automatic MTU of the interface, from the paths to the peers.
+//! Derives the interface's automatic MTU from the path MTUs to the peers.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ const OVERHEAD_IPV4: u32 = 60;
 /// Bytes that WireGuard adds to a packet over IPv6, whose header has 40 bytes.
 const OVERHEAD_IPV6: u32 = 80;
 /// The largest datagram that hushwire chooses to send. A machine can have jumbo frames while a
-/// switch on the path drops them silently, and gossip gains nothing from more.
+/// switch on the path drops them silently, and gossip gains nothing from larger datagrams.
 const MAX_DATAGRAM: u32 = 1500;
 
 /// Returns the size of the largest packet that all paths to the peers carry.

@@ -4,7 +4,7 @@
 //! another provider, that mapping is stale, and our own datagrams keep it alive. Another source
 //! port begins another flow.
 //!
-//! Some firewalls allow only the configured port outbound, so every second attempt uses it.
+//! Some firewalls allow only the configured port outbound, so every other attempt uses that port.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

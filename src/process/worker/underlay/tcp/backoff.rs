@@ -45,8 +45,8 @@ impl Backoff {
         self.remaining(now).is_zero()
     }
 
-    /// Returns the time until the next attempt. The delay is half as long as the failures have
-    /// lasted.
+    /// Returns the time until the next attempt. The delay is half the time from the first failure
+    /// to the last, up to a maximum.
     pub(super) fn remaining(&self, now: Instant) -> Duration {
         let Some(Failures { first, last }) = self.failures else { return Duration::ZERO };
         let max = if self.is_needed { MAX_NEEDED_DELAY } else { MAX_STANDBY_DELAY };

@@ -1,8 +1,8 @@
 //! The TCP fallback: connections to peers that carry datagrams while UDP is blocked.
 //!
 //! This machine connects to each peer that has a TCP endpoint, and keeps the connection open while
-//! UDP works. So failover needs no new connection, and both ends use it to learn in which direction
-//! UDP fails.
+//! UDP works. So failover needs no new connection, and both ends use the connection to learn in
+//! which direction UDP fails.
 
 mod backoff;
 
@@ -57,7 +57,7 @@ pub(super) struct TcpTransport {
 struct DialerTask {
     number: usize,
     addresses: watch::Sender<Vec<SocketAddr>>,
-    /// Receives sockets that the parent has opened.
+    /// Passes the task the sockets that the parent has opened.
     sockets: UnboundedSender<Option<OwnedFd>>,
     handle: AbortHandle,
 }
@@ -179,8 +179,8 @@ impl Dialer {
         }
     }
 
-    /// Carries datagrams on one connection until it closes. Returns true if the peer was heard on
-    /// it.
+    /// Carries datagrams on one connection until it closes. Returns true if anything was received
+    /// from the peer on it.
     async fn connect_and_carry(
         &mut self,
         packets: &Commands,
@@ -206,8 +206,7 @@ impl Dialer {
         }
     }
 
-    /// Dials the addresses in turn, without waiting for silent ones, and returns the first
-    /// connection.
+    /// Dials the addresses with staggered starts, and returns the first connection that succeeds.
     async fn connect_any(
         &mut self,
         packets: &Commands,
@@ -246,8 +245,8 @@ impl Dialer {
         first_success(&mut attempts).await
     }
 
-    /// Begins a connection, with a socket from the parent: setting a firewall mark needs a
-    /// capability.
+    /// Starts a non-blocking connect. The parent opens the socket, because setting a firewall mark
+    /// needs a capability.
     async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // Discard sockets that arrived too late for an earlier attempt. They may be of the other
         // address family.
@@ -316,8 +315,8 @@ struct Unauthenticated(Arc<Mutex<HashMap<IpAddr, usize>>>);
 struct Permit(Unauthenticated, IpAddr);
 
 impl Unauthenticated {
-    /// Accepts the next connection, and closes those of a source over its limit, to leave room for
-    /// others.
+    /// Accepts the next connection, and closes connections from any source that is over its limit,
+    /// to leave room for other sources.
     fn accept(
         &self,
         listener: &TcpListener,
