@@ -1,7 +1,8 @@
-//! The firewall while no hushwire runs, as hushwire-firewall.service installs it at boot.
+//! Installs and removes the firewall while hushwire is not running. hushwire-firewall.service
+//! installs it at boot.
 //!
-//! It needs no key: the configuration has the addresses of all machines. It never touches the table
-//! of a running hushwire.
+//! This needs no key, because the configuration has the addresses of all machines. It never touches
+//! the table of a running hushwire.
 
 use std::path::Path;
 use std::thread::sleep;
@@ -51,14 +52,15 @@ pub(crate) fn install(
 /// Removes the tables of all interfaces, also in the `netns` of a configuration file. Returns their
 /// names.
 pub(crate) fn remove(path: &Path) -> Result<Vec<String>, overlay::Error> {
-    // During an uninstall, the file may be gone. The tables of this namespace must still go.
+    // During an uninstall, the file may be gone. The tables in this namespace must be removed
+    // anyway.
     let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
     let netns = config.and_then(|config| config.interface.netns);
     overlay::remove_firewalls(netns.as_ref().and_then(engine::namespace), is_running)
 }
 
-/// Drops packets to every address that an invalid file names, and to those of removed machines,
-/// because Alertmanager may run without hushwire.
+/// Drops packets to every address that an invalid file names, and to the addresses of removed
+/// machines, because Alertmanager may run without hushwire.
 pub(crate) fn block_addresses_in_invalid_file(
     path: &Path,
     last_known_good: &LastKnownGood,
@@ -90,8 +92,8 @@ fn is_managed(interface: &str) -> bool {
     false
 }
 
-/// Returns true if a hushwire runs for this interface, and not another WireGuard, which has no
-/// firewall.
+/// Returns true if a hushwire runs for this interface, as opposed to another WireGuard
+/// implementation, which has no firewall.
 fn is_running(interface: &str) -> bool {
     match uapi::fetch_status(interface) {
         Ok(status) => status.configuration.is_some(),

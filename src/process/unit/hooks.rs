@@ -56,7 +56,8 @@ pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
         if fs::symlink_metadata(&link).is_ok_and(|metadata| metadata.uid() == user)
             && !is_served(&link)
         {
-            // Ignore errors: `wg` also deletes stale sockets, and may have been faster.
+            // Ignore errors: `wg` also deletes stale sockets, and may already have deleted this
+            // link.
             let _ = fs::remove_file(link);
         }
     }
@@ -71,7 +72,7 @@ pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes what [`pre_start`] and [`link_sockets`] have created.
+/// Deletes the key copies of [`pre_start`] and the stale links of [`link_sockets`].
 pub(crate) fn post_stop(unit: &str) -> io::Result<()> {
     remove_key_copies(unit).and(link_sockets())
 }

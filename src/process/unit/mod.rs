@@ -1,8 +1,9 @@
 //! The systemd unit that runs hushwire with a configuration file, as `systemctl cat` prints it.
 //!
-//! [`hooks`] run around its start and stop, and [`sandbox`] finds the files that it cannot read.
-//! [`firewall`] protects gossip before it starts, and [`package`] decides what an upgrade or a
-//! removal does, with [`restart_container`]. A [`transaction`] changes it.
+//! [`hooks`] run when the service starts and stops, and [`sandbox`] finds the files that the
+//! service cannot read. [`firewall`] protects gossip before the service starts. [`package`] handles
+//! upgrades and removals, using [`restart_container`]. A [`transaction`] changes the service's
+//! files and state, with rollback.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
@@ -136,8 +137,8 @@ impl Unit {
         units.filter(|unit| unit.name != self.name).collect()
     }
 
-    /// Returns true if a key file differs from the copy that the running service has. `pid` is its
-    /// process id.
+    /// Returns true if a key file differs from the copy that the running service has. `pid` is the
+    /// service's process id.
     pub(crate) fn has_new_key(&self, pid: u32) -> bool {
         // Read the credentials through the service's own root. For `systemctl reload`, systemd
         // creates fresh copies that only the reload command sees.
@@ -176,10 +177,11 @@ impl Unit {
         self.credentials().into_iter().filter(|(_, source)| source.is_absolute()).collect()
     }
 
-    /// Returns the name and the source of each credential. The source is the name again, unless
-    /// the unit gives the literal path of a plaintext file.
+    /// Returns the name and the source of each credential. If the unit gives the literal path of a
+    /// plaintext file, the source is that path. Otherwise the source equals the name.
     fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
-        // As for systemd, the last line with a name wins, and a loaded credential overrides others.
+        // As in systemd, the last line for each name wins, and `LoadCredential=` overrides
+        // credentials that are set or imported.
         let mut sources = BTreeMap::new();
         for setting in [
             "SetCredential",

@@ -21,11 +21,11 @@ const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plug
 const DOCKER_DATA: &str = "/var/lib/docker";
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Tells the operator of a change, or of a problem that does not stop the script.
+/// Informs the operator about a change, or about a problem that does not stop the script.
 pub(crate) type Warn = fn(&dyn Display);
 
-/// Migrates the directories of older versions, warns of their containers, and updates the scripts
-/// of attached services.
+/// Migrates the directories of older versions, warns about containers set up by older guides, and
+/// updates the scripts of attached services.
 pub(crate) fn post_install(warn: Warn) -> io::Result<()> {
     if let Err(error) = hooks::migrate_private_directories() {
         warn(&error);
@@ -68,8 +68,8 @@ pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
     words.skip_while(|word| *word != "--config").nth(1).map(PathBuf::from)
 }
 
-/// Takes every Alertmanager off the overlay and stops hushwire, or fails before it has changed
-/// anything.
+/// Detaches every Alertmanager from the overlay and stops hushwire. If something still depends on
+/// hushwire, this fails without changing anything.
 pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     let mut plan = Plan::new();
     let networks = docker_networks(&mut plan.obstacles, warn)

@@ -1,7 +1,7 @@
 //! Restarts Alertmanager's container during an uninstall, and checks the outcome.
 //!
-//! A systemd unit that owns the container takes the restart for an exit, and may stop or delete the
-//! container. So success is never reported without a check.
+//! A systemd unit that owns the container mistakes the restart for an exit, and may stop or delete
+//! the container. So success is never reported without a check.
 
 use std::io;
 use std::thread::sleep;
@@ -11,11 +11,12 @@ use crate::alertmanager::systemd::systemctl;
 use crate::container::engine::Details;
 use crate::sys::command;
 
-/// The fields of [`Details`] that the command lines of Docker and podman print alike.
+/// The `inspect` template for the fields of [`Details`] that Docker and podman print identically.
 const FORMAT: &str = r#"{"Name": {{json .Name}}, "State": {"Running": {{json .State.Running}}, "Restarting": {{json .State.Restarting}}}, "Config": {"Labels": {{json .Config.Labels}} } }"#;
-/// How long an owner gets to notice the restart, and to replace the container.
+/// How long to wait for the unit that owns the container to notice the restart, and to replace the
+/// container.
 const OWNER_DELAY: Duration = Duration::from_secs(5);
-/// How many more seconds a unit gets to stop the container. Our guides allow a stop 30 s.
+/// How many more seconds a unit gets to stop the container. Our guides set a stop timeout of 30 s.
 const MAX_STOP_SECONDS: u32 = 35;
 
 /// Restarts a container whose launcher has no overlay address, and returns the outcome for the
@@ -32,8 +33,8 @@ pub(super) fn without_cluster(engine: &str, id: &str) -> String {
     };
 
     wait_for_owner();
-    // Look for the name, because an owner may have replaced the container.
-    // Docker calls a container in a crash loop running.
+    // Look the container up by name, because its owner may have replaced it. Check `restarting`
+    // too, because Docker reports a container in a crash loop as running.
     let is_running =
         inspect(engine, name).is_ok_and(|Details { state, .. }| state.running && !state.restarting);
     let owner = match unit {

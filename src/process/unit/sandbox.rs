@@ -142,7 +142,7 @@ fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
 fn denied_ancestor(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
     // Report the topmost denied ancestor, and try the canonical path first. Everything below that
-    // ancestor is denied too, as is each symbolic link to it.
+    // ancestor is denied too, as is each symbolic link to the ancestor.
     let denied = |path: &Path| {
         path.ancestors().filter(|ancestor| ids.is_denied(ancestor)).last().map(Path::to_owned)
     };

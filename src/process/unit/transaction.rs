@@ -40,7 +40,7 @@ enum Saved {
 }
 
 impl<'a> Transaction<'a> {
-    /// Notes the state of the service with this configuration file and interface.
+    /// Records the state of the service with this configuration file and interface.
     pub(crate) fn begin(unit: &'a str, config: &'a Path, interface: &'a str) -> io::Result<Self> {
         let show = |name| systemctl(&["show", "--value", "--property", name, unit]);
         Ok(Self {
@@ -84,7 +84,7 @@ impl<'a> Transaction<'a> {
         state_file(self.config, suffix)
     }
 
-    /// Gives a file this content and mode. Returns false if it has both already.
+    /// Writes a file with this content and mode. Returns false if the file is already up to date.
     pub(crate) fn write(&mut self, path: &Path, content: &[u8], mode: u32) -> io::Result<bool> {
         let is_same_kind = |metadata: Metadata| {
             metadata.is_file() && metadata.permissions().mode() & 0o777 == mode
@@ -117,7 +117,7 @@ impl<'a> Transaction<'a> {
         result
     }
 
-    /// Restarts the service with its present files.
+    /// Restarts the service with its current files.
     pub(crate) fn restart(&mut self) -> io::Result<()> {
         if !self.was_started() {
             for path in STATE_FILES.map(|suffix| self.state_file(suffix)) {
