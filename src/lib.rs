@@ -50,7 +50,8 @@
 //! - [`sys`]: system calls, netlink, files, the log and the sandbox; all `unsafe` code. It never
 //!   knows WireGuard, gossip or the configuration.
 //! - [`net`]: packet formats and offloads. It never knows a peer, and does no I/O.
-//! - [`text`]: line wrapping, shell quoting and timestamps. It never knows what a text is about.
+//! - [`text`]: lists, line wrapping, `--flag=value`, shell quoting and timestamps. It never knows
+//!   what a text is about.
 //!
 //! `../config/README.md` lists the units, packages and guides, and `../tests/README.md` the tests.
 //!

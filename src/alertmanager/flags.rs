@@ -16,6 +16,7 @@ use super::membership::Membership;
 pub(crate) use super::membership::{LISTEN, PEER};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::sys::file;
+use crate::text::flag;
 
 /// The flag, new in Alertmanager 0.30, for a delay during which a new process sends no
 /// notifications although it reports `ready`.
@@ -114,21 +115,16 @@ impl Flags {
             return true;
         }
 
-        let (name, value) = word.split_once('=').unwrap_or((&word, ""));
-        let Some(flag) = address_flag(name) else { return false };
-        *awaits_value = flag == word;
-        self.addresses.push((flag, value.to_owned()));
+        let (name, value) = flag::split(&word);
+        let Some(name) = address_flag(name) else { return false };
+        *awaits_value = value.is_none();
+        self.addresses.push((name, value.unwrap_or_default().to_owned()));
         true
     }
 
     /// Returns the first value of any flag, such as `--cluster.label`.
     pub(crate) fn value(&self, name: &str) -> Option<String> {
-        let mut words = self.expanded.iter().map(|word| word.to_string_lossy());
-        let flag = words.find(|word| word.split('=').next() == Some(name))?;
-        match flag.split_once('=') {
-            Some((_, value)) => Some(value.to_owned()),
-            None => words.next().map(String::from),
-        }
+        flag::value(&self.expanded, name).map(|value| value.to_string_lossy().into_owned())
     }
 
     /// Returns the value of a flag such as `--cluster.probe-timeout`, if it is a duration.
@@ -206,10 +202,8 @@ impl Flags {
     /// not added, because Alertmanager before 0.30 refuses it.
     pub(crate) fn renamed(&self, name: &str) -> Self {
         let mut words = self.expanded.clone();
-        let is_flag = |word: &OsString| word.to_string_lossy().split('=').next() == Some(PEER_NAME);
-        if let Some(at) = words.iter().position(is_flag) {
-            let end = words.len().min(at + if words[at] == PEER_NAME { 2 } else { 1 });
-            words.splice(at..end, [format!("{PEER_NAME}={name}").into()]);
+        if let Some(positions) = flag::find(&words, PEER_NAME) {
+            words.splice(positions, [format!("{PEER_NAME}={name}").into()]);
         }
         Self::parse(&words)
     }
@@ -221,7 +215,7 @@ impl Flags {
         for word in &self.expanded {
             let text = word.to_string_lossy();
             let is_value = awaits_value && !text.starts_with('-');
-            let is_flag = names.contains(&text.split('=').next().unwrap_or_default());
+            let is_flag = names.contains(&flag::name(&text));
             awaits_value = names.contains(&text.as_ref());
 
             if !is_value && !is_flag {

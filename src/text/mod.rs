@@ -1,5 +1,6 @@
-//! Human-readable text: line wrapping, shell quoting, durations and timestamps.
+//! Human-readable text: lists, line wrapping, flags, shell quoting, durations and timestamps.
 
+pub(crate) mod flag;
 pub(crate) mod fnv;
 pub(crate) mod shell;
 pub(crate) mod time;

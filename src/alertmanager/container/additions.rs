@@ -8,7 +8,7 @@ use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEO
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
 use crate::health::warning::DOCKER_SETUPS_PAGE;
-use crate::text::{shell, wrap};
+use crate::text::{flag, shell, wrap};
 
 /// The name that the Compose file gives to a formerly anonymous volume.
 const VOLUME_KEY: &str = "alertmanager-storage";
@@ -173,9 +173,8 @@ impl<'a> Additions<'a> {
 
 /// Removes a flag and its value, which may be the next word. An `@file` stays as it is.
 fn remove_flag(words: &mut Vec<String>, name: &str) {
-    if let Some(at) = words.iter().position(|word| word.split('=').next() == Some(name)) {
-        let end = words.len().min(at + if words[at] == name { 2 } else { 1 });
-        words.drain(at..end);
+    if let Some(positions) = flag::find(words, name) {
+        words.drain(positions);
     }
 }
 

@@ -13,6 +13,7 @@ use super::live_cluster;
 use super::observe::discover::{self, Process};
 use super::observe::observed::owns_gossip_port;
 use crate::container::engine::{Absent, Details, Docker, Listed, Mount};
+use crate::text::flag;
 
 /// The two directories that the container mounts from the host, at the same paths.
 pub(crate) const LAUNCHER_DIRECTORY: &str = "/opt/hushwire";
@@ -127,7 +128,7 @@ impl Inspected {
     /// Returns true if the container's launcher has an option, such as `--wait`.
     pub(crate) fn has_launcher_option(&self, name: &str) -> bool {
         let options = self.launcher().map(|(_, options)| options).unwrap_or_default();
-        options.iter().any(|option| option.split('=').next() == Some(name))
+        flag::find(&options, name).is_some()
     }
 
     /// Returns the container's command if it runs Alertmanager's binary directly, without a script

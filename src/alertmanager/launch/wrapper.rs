@@ -17,6 +17,7 @@ use crate::alertmanager::command::{
     binary_in_line, contains, executable, find_binary, is_binary, is_elf,
 };
 use crate::alertmanager::flags::{ADVERTISE, Flags, LISTEN};
+use crate::text::flag;
 
 /// The names of script interpreters, without a version suffix such as the 3 in `python3`.
 const INTERPRETERS: &str =
@@ -420,7 +421,7 @@ fn is_reader(command: &str) -> bool {
 /// Returns true for an `@file`, or a flag with a dot in its name.
 fn is_for_alertmanager(word: &OsStr) -> bool {
     let word = word.to_string_lossy();
-    let name = word.split('=').next().unwrap_or_default();
+    let name = flag::name(&word);
     word.starts_with('@') || name.starts_with("--") && name.contains('.')
 }
 

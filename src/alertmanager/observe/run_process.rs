@@ -3,7 +3,7 @@
 //! Root in a container lacks `CAP_SYS_PTRACE`. It can therefore read only the command line and
 //! the status of Alertmanager's process.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
@@ -16,6 +16,7 @@ use super::files::MemberFiles;
 use crate::alertmanager::command;
 use crate::alertmanager::flags::{Flags, LISTEN, Migration};
 use crate::config::DEFAULT_PATH;
+use crate::text::flag;
 
 /// Where to look for a binary that was started by its name alone.
 const SEARCH_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
@@ -107,15 +108,8 @@ impl RunProcess {
     /// Returns the value of one of its own options.
     fn option(self, name: &str) -> Option<OsString> {
         let command = self.0.command();
-        let mut words = command.iter().take_while(|word| *word != "--");
-        while let Some(word) = words.next() {
-            match word.as_bytes().strip_prefix(name.as_bytes()) {
-                Some([]) => return words.next().cloned(),
-                Some([b'=', value @ ..]) => return Some(OsStr::from_bytes(value).into()),
-                _ => {}
-            }
-        }
-        None
+        let options = command.split(|word| word == "--").next()?;
+        flag::value(options, name).map(OsString::from)
     }
 
     /// Returns true if the supervisor's configuration is the same file as `config`, even under

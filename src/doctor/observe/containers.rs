@@ -23,6 +23,7 @@ use crate::doctor::facts::containers::{
 use crate::health::warning::{Kind, Warning};
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
+use crate::text::flag;
 
 /// Total timeout for all requests to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
@@ -165,8 +166,7 @@ fn describe(container: &Inspected, config: &Config, selected: Option<&Details>) 
 
 fn is_meant_for_us(container: &Inspected, config: &Config) -> bool {
     let (_, options) = container.launcher().unwrap_or_default();
-    let mut words = options.iter().flat_map(|option| option.splitn(2, '='));
-    let named = words.find(|word| *word == "--config").and_then(|_| words.next());
+    let named = flag::value(&options, "--config");
     container.details.should_run()
         && container.is_prepared()
         && !container.has_sidecar()

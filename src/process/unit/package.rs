@@ -16,6 +16,7 @@ use crate::config::netns::DOCKER_SOCKET;
 use crate::container::driver::client as docker;
 use crate::container::engine::volumes_from::{self, BadReference};
 use crate::container::engine::{Absent, Docker};
+use crate::text::flag;
 
 const DRIVER_DROP_IN: &str = "/etc/systemd/system/hushwire.service.d/docker-plugin.conf";
 const DOCKER_DATA: &str = "/var/lib/docker";
@@ -63,9 +64,8 @@ fn warn_of_bad_volumes_from(warn: Warn) {
 /// Returns the value of `--config` in the command of a service. A service that cannot be loaded has
 /// none.
 pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
-    let service = Service::load(unit);
-    let words = service.iter().flat_map(Service::command).flat_map(|word| word.splitn(2, '='));
-    words.skip_while(|word| *word != "--config").nth(1).map(PathBuf::from)
+    let service = Service::load(unit).ok()?;
+    flag::value(&service.command(), "--config").map(PathBuf::from)
 }
 
 /// Detaches every Alertmanager from the overlay and stops hushwire. If something still depends on
