@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::config;
 use crate::config::model::Config;
-use crate::config::parser;
 use crate::sys::{self, file};
 
 pub(crate) const LISTEN: &str = "--cluster.listen-address";
@@ -156,8 +155,7 @@ impl Sources {
     /// Finds this machine in the configuration: by the given name, else by its address, else by the
     /// host name.
     fn read_config(&self) -> Result<Membership, String> {
-        let all = config::read(&self.config)
-            .and_then(|text| parser::parse_for_all(&text, &self.config))
+        let all = config::load_for_all(&self.config)
             .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
 
         let of = |block| Membership::of(&all.clone().for_block(block));

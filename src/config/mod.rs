@@ -53,6 +53,7 @@ pub(crate) use keyfile::key_paths;
 pub(crate) use loader::{decode_key, read_key};
 pub use model::{Interface, Mtu, Peer};
 pub use netns::Netns;
+pub(crate) use parser::load_for_all;
 pub use parser::{DEFAULT_GOSSIP_PORT, DEFAULT_NAME, interface_name, read};
 pub use revoked::Revoked;
 pub use service::ServiceUser;

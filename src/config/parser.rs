@@ -78,7 +78,15 @@ fn read_text(path: &Path) -> Result<String, ValueError> {
     Ok(strict::reveal(&text::decode(&bytes)))
 }
 
-/// Reads a configuration without any key. All machines are peers until [`Config::for_block`]
+/// Reads a configuration file, and parses it as [`parse_for_all`] does.
+///
+/// # Errors
+/// The file cannot be read, or has errors other than those of keys.
+pub(crate) fn load_for_all(path: &Path) -> Result<Config, Errors> {
+    parse_for_all(&read(path)?, path)
+}
+
+/// Parses a configuration without any key. All machines are peers until [`Config::for_block`]
 /// selects one.
 ///
 /// # Errors

@@ -18,7 +18,6 @@ use crate::alertmanager::systemd::record::{self, Mode};
 use crate::alertmanager::systemd::settings::Settings;
 use crate::alertmanager::systemd::{Service, systemctl};
 use crate::config;
-use crate::config::parser;
 
 pub(crate) const CONFIG_DIRECTORY: &str = "/etc/hushwire";
 const STATE_DIRECTORY: &str = "/var/lib/hushwire";
@@ -166,8 +165,7 @@ pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     for path in files {
         // Skip invalid files. The overlay never ran with one, and the last good copy has the
         // addresses that it did use.
-        let Ok(text) = config::read(&path) else { continue };
-        let Ok(config) = parser::parse_for_all(&text, &path) else { continue };
+        let Ok(config) = config::load_for_all(&path) else { continue };
         let own = config.interface.address.iter().copied();
         addresses.extend(config.single_addresses().chain(own).map(|address| address.addr()));
     }

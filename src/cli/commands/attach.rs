@@ -482,7 +482,7 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
 /// member may be answering through the tunnel.
 fn has_cluster(service: &Service) -> bool {
     let path = config_of(service.name());
-    let config = config::read(&path).and_then(|text| parser::parse_for_all(&text, &path));
+    let config = config::load_for_all(&path);
     rolling::has_other_members(service)
         || config.is_ok_and(|config| {
             !matches!(rolling::answering_member(service.name(), &config), Ok(None))

@@ -202,8 +202,7 @@ pub(super) fn print_config_warnings(
     config.warnings.iter().for_each(remark);
 
     // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
-    let for_all =
-        config::read(&config.path).and_then(|it| parser::parse_for_all(&it, &config.path));
+    let for_all = config::load_for_all(&config.path);
     let mut warnings = for_all
         .map(|for_all| asymmetry_warnings(config, &for_all, environment, deployment))
         .unwrap_or_default();

@@ -19,7 +19,6 @@ use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::config;
 use crate::config::model::Keys;
-use crate::config::parser;
 use crate::control::uapi::{ClientError, ReloadOutcome, fetch_state, fetch_status, request_reload};
 use crate::deployment::Deployment;
 use crate::health::state::DaemonState;
@@ -183,5 +182,5 @@ fn running_interface(
 
 /// Returns true if a configuration file is invalid on every machine, regardless of the keys.
 fn has_shared_errors(path: &Path) -> bool {
-    config::read(path).and_then(|text| parser::parse_for_all(&text, path)).is_err()
+    config::load_for_all(path).is_err()
 }

@@ -18,7 +18,6 @@ use crate::alertmanager::live_cluster;
 use crate::cli::Running;
 use crate::cli::render::{legacy_fields, matrix};
 use crate::config;
-use crate::config::parser;
 use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::{fetch_cluster_state, fetch_state};
 use crate::deployment::Deployment;
@@ -219,7 +218,7 @@ fn outside_overlay_fix(status: &Status, deployment: &Deployment) -> Option<Strin
 
     let path = &status.configuration.as_ref()?.path;
     // Another line of the status reports an invalid file.
-    let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
+    let config = config::load_for_all(path).ok();
     let netns = OverlayNetns::of(status, config.as_ref());
 
     let fix = || launcher_fix(deployment, status, &netns);

@@ -12,7 +12,7 @@ use crate::alertmanager::container::{
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::observe::discover::Process;
 use crate::config::model::Config;
-use crate::config::{self, Netns, parser};
+use crate::config::{self, Netns};
 use crate::container::engine::volumes_from::{self, BadReference};
 use crate::container::engine::{Absent, Details, Docker};
 use crate::deployment::Deployment;
@@ -61,7 +61,7 @@ fn missing_drop_in(facts: &Facts, in_use: &Config) -> Option<MissingDropIn> {
     // Read the file rather than the configuration in use. Without the drop-in, hushwire falls back
     // to a configuration that names no container.
     let path = &in_use.path;
-    let wanted = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok()?;
+    let wanted = config::load_for_all(path).ok()?;
     let netns =
         wanted.interface.netns.as_ref().filter(|netns| matches!(netns, Netns::Container(_)))?;
     let unit = Unit::find(path)?;

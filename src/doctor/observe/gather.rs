@@ -6,7 +6,7 @@ use super::conflicts::find_conflicts;
 use super::files;
 use super::settle::fetch_settled;
 use crate::config::model::{Config, Keys};
-use crate::config::{self, Errors, parser};
+use crate::config::{self, Errors};
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::doctor::facts::{Daemon, Facts};
@@ -110,7 +110,7 @@ pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option
 
 /// Returns the key files that a configuration names. Another check reports the errors of the file.
 fn key_files(path: &Path) -> Vec<PathBuf> {
-    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    let parsed = config::load_for_all(path);
     parsed.map(|config| config.key_files.all).unwrap_or_default()
 }
 

@@ -10,8 +10,8 @@ use super::files;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::run_process::RunProcess;
+use crate::config;
 use crate::config::model::Config;
-use crate::config::{self, parser};
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member, State};
 use crate::doctor::facts::supervisor::{PortHolder, Supervisor};
@@ -55,7 +55,7 @@ fn port_holder(config: &Config) -> Option<PortHolder> {
 
 fn readable_keys(member: Process, path: &Path) -> Vec<PathBuf> {
     // Another check reports an invalid file.
-    let parsed = config::read(path).and_then(|text| parser::parse_for_all(&text, path));
+    let parsed = config::load_for_all(path);
     let (Ok(parsed), Some(ids)) = (parsed, member.credentials()) else { return Vec::new() };
 
     let is_readable = |key: &PathBuf| {

@@ -4,7 +4,7 @@
 use std::fs;
 
 use super::{dns, kernel};
-use crate::config::{self, Peer, parser};
+use crate::config::{self, Peer};
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::cluster_view::ClusterView;
 use crate::doctor::facts::tunnels::{Endpoints, PeerProbe, StrictUplink, Tunnel, Underlay};
@@ -21,8 +21,7 @@ pub(super) fn inspect(facts: &Facts, view: &ClusterView, probes: &[PeerProbe]) -
 
     // Parse the file for all machines, because this machine's configuration lacks its own
     // endpoints. Another check reports errors in the file.
-    let shared =
-        config::read(&config.path).and_then(|text| parser::parse_for_all(&text, &config.path));
+    let shared = config::load_for_all(&config.path);
     let machines = shared.map(|shared| shared.peers).unwrap_or_default();
 
     let mut underlay = Underlay::default();

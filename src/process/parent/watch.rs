@@ -7,7 +7,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::config::{self, Environment, Netns, Site, parser};
+use crate::config::{self, Environment, Netns, Site};
 
 /// The version of each file; `None` if the file is missing or inaccessible.
 type Fingerprint = Vec<Option<Version>>;
@@ -52,8 +52,7 @@ impl Watch {
     /// Records the current state of the files as loaded. Call this before reading them.
     pub(super) fn reset(&mut self) {
         // An invalid file names no keys. The start or reload that follows reports its errors.
-        let parsed =
-            config::read(&self.config).and_then(|text| parser::parse_for_all(&text, &self.config));
+        let parsed = config::load_for_all(&self.config);
         let keys = parsed.iter().flat_map(|config| &config.key_files.all);
         let keys = keys.flat_map(|key| config::key_paths(key, &self.config, &self.environment));
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::alertmanager::strict;
 use crate::config::model::Config;
 use crate::config::strict::Strict;
-use crate::config::{self, parser, values};
+use crate::config::{self, values};
 use crate::container::engine;
 use crate::control::uapi;
 use crate::net::ip::is_single;
@@ -54,7 +54,7 @@ pub(crate) fn install(
 pub(crate) fn remove(path: &Path) -> Result<Vec<String>, overlay::Error> {
     // During an uninstall, the file may be gone. The tables in this namespace must be removed
     // anyway.
-    let config = config::read(path).and_then(|text| parser::parse_for_all(&text, path)).ok();
+    let config = config::load_for_all(path).ok();
     let netns = config.and_then(|config| config.interface.netns);
     overlay::remove_firewalls(netns.as_ref().and_then(engine::namespace), is_running)
 }
