@@ -273,7 +273,7 @@ fn load_key<K: FromStr<Err = KeyError>>(
         if tried.is_empty() {
             error
         } else {
-            error.hint(format!("also tried {}", tried.join(" and ")))
+            error.hint(format!("also tried {}", crate::text::list(tried)))
         }
     })?;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{Report, ValueError};
 use super::netns::Netns;
-use crate::text::shell;
+use crate::text::{self, shell};
 
 /// The user of a systemd service, who can read the files that systemd copies for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,5 +117,5 @@ pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
     }
 
     // The text is short, so that a command fits on one line.
-    (!commands.is_empty()).then(|| format!("it has no secret: run {}", commands.join(" and ")))
+    (!commands.is_empty()).then(|| format!("it has no secret: run {}", text::list(&commands)))
 }

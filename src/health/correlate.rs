@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::cluster::{Cluster, GossipPort, Machine};
 use super::state::ClusterState;
 use crate::cause::{Cause, Context, Observation, Side};
+use crate::text;
 
 /// A cause, and the machines that it affects. Machines are indices into the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Diagnosis {
         let mut names =
             machines.filter_map(|index| cluster.machines.get(*index)).map(Machine::label);
         let machine = names.next().unwrap_or_default();
-        let peer = &names.collect::<Vec<_>>().join(" and ");
+        let peer = &text::list(names);
         text(self.kind, Context { machine, peer, detail: self.detail.as_deref().unwrap_or("") })
     }
 }

@@ -8,6 +8,7 @@ use crate::config;
 use crate::config::parser;
 use crate::health::status::Status;
 use crate::process::parent::LastKnownGood;
+use crate::text;
 
 /// A change to the configuration file that the running hushwire has not loaded.
 pub(crate) struct Drift {
@@ -48,7 +49,7 @@ impl Drift {
                 revoked.push(peer.label());
             }
         }
-        Some(Self { revoked: revoked.join(" and ") })
+        Some(Self { revoked: text::list(revoked) })
     }
 
     /// Returns the message and the fix on one line.

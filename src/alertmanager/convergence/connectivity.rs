@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use crate::alertmanager::memberlist::{Alive, Member};
 use crate::alertmanager::observe::observed;
 use crate::health::cluster::Machine;
+use crate::text;
 use crate::tunnel::Trouble;
 
 /// Returns how the member lists differ.
@@ -27,13 +28,13 @@ pub(crate) fn list_differences(lists: &[(&Member, &Alive)]) -> Vec<String> {
         let unlisted = others.filter(|identity| !alive.contains(identity));
         let unlisted: BTreeSet<_> = unlisted.map(|(advertised, _)| label(*advertised)).collect();
         if !unlisted.is_empty() {
-            let names = Vec::from_iter(unlisted).join(" and ");
+            let names = text::list(unlisted);
             differences.push(format!("{name}'s Alertmanager does not list {names}"));
         }
 
         let stale: BTreeSet<_> = observed::stale(alive).into_iter().map(label).collect();
         if !stale.is_empty() {
-            let names = Vec::from_iter(stale).join(" and ");
+            let names = text::list(stale);
             differences.push(format!(
                 "{name}'s Alertmanager still lists the previous instance of {names}"
             ));

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 
 use crate::alertmanager::memberlist::{Entry, Kind, Member};
+use crate::text;
 
 /// The maximum number of entries in one baseline. Each takes about 40 bytes.
 const MAX_ENTRIES: usize = 200_000;
@@ -185,7 +186,7 @@ fn describe(member: &Member, kind: Kind, lacking: &Counts, members: &[Member]) -
     let noun = if kind == Kind::Silence { "silence" } else { "notification" };
     let plural = if total == 1 { "" } else { "s" };
     let verb = if holders.len() == 1 { "has" } else { "have" };
-    let holders = holders.join(" and ");
+    let holders = text::list(holders);
     Some(format!("{} lacks {total} {noun}{plural} that {holders} {verb}", member.name))
 }
 

@@ -27,7 +27,7 @@ use crate::process::drift::Drift;
 use crate::process::parent::netns_capabilities;
 use crate::process::unit::{Unit, sandbox};
 use crate::process::{self, LastKnownGood, Removed};
-use crate::text::wrap;
+use crate::text::{self, wrap};
 use crate::tunnel::PresharedKey;
 
 /// The column at which the values begin.
@@ -325,10 +325,15 @@ fn asymmetric_key_warning(
         .map(|(file, key)| file.is_some() && (common.is_none() || *key != common));
     let blocks = for_all.peers.iter().zip(have_own_key);
     let (own, own_has_key) = blocks.clone().nth(own_block)?;
-    let others =
-        blocks.filter(|(_, has_key)| *has_key != own_has_key).map(|(peer, _)| peer.label());
-    let others = others.reduce(|all, name| format!("{all} and {name}"))?;
+    let others: Vec<_> = blocks
+        .filter(|(_, has_key)| *has_key != own_has_key)
+        .map(|(peer, _)| peer.label())
+        .collect();
+    if others.is_empty() {
+        return None;
+    }
 
+    let others = text::list(others);
     let (with, without) = if own_has_key { (own.label(), others) } else { (others, own.label()) };
     Some(format!(
         "preshared_key_file is in the [[peer]] block of {with}, but not in that of {without}: with this file on both \

@@ -21,6 +21,7 @@ use crate::deployment::{Deployment, RUN_TMPFS};
 use crate::overlay;
 use crate::process::LastKnownGood;
 use crate::sys::{accounts, sandbox};
+use crate::text;
 
 /// Check that the tunnel of `run` would start
 #[derive(Debug, Args)]
@@ -108,7 +109,7 @@ fn strict_user_problem(config: &Config, uid: u32) -> Option<String> {
         format!(
             "Alertmanager would run as uid {uid}, but strict names only {}; correct --user, or \
              strict in {}",
-            users.join(" and "),
+            text::list(users),
             config.path.display()
         )
     })

@@ -3,7 +3,7 @@
 use jiff::tz::TimeZone;
 
 use crate::health::outages::report::{OutageReport, ReportedOutage, Window};
-use crate::text::{time, wrap};
+use crate::text::{self, time, wrap};
 
 /// Returns the window, each outage with its cause, and the gaps in the logs.
 pub(crate) fn render(report: &OutageReport, window: Window, zone: &TimeZone) -> String {
@@ -55,7 +55,7 @@ fn describe(outage: &ReportedOutage, time: impl Fn(u64) -> String) -> String {
     };
     let machines = match &outage.machines[..] {
         [machine] => format!("of {machine}"),
-        ends => format!("between {}", ends.join(" and ")),
+        ends => format!("between {}", text::list(ends)),
     };
     let from = time(outage.from);
     let from =

@@ -5,6 +5,7 @@ use std::fmt;
 use crate::cause::{Cause, Context};
 use crate::deployment::{Advice, Deployment, Machine};
 use crate::doctor::finding::{Entry, Finding, Outcome, Verdict};
+use crate::text;
 
 /// The name of this machine in headings and messages.
 pub(super) const THIS_MACHINE: &str = "this machine";
@@ -32,7 +33,7 @@ impl fmt::Display for Subject {
         match self {
             Self::ThisMachine => f.write_str(THIS_MACHINE),
             Self::Peer(name) => f.write_str(name),
-            Self::Between(names) => f.write_str(&names.join(" and ")),
+            Self::Between(names) => f.write_str(&text::list(names)),
             Self::Alertmanager => f.write_str("Alertmanager"),
             Self::GossipPort(port) => write!(f, "gossip port {port}"),
         }

@@ -5,6 +5,7 @@ use super::firewall;
 use crate::cause::{Cause, Context};
 use crate::doctor::facts::tunnels::Fault;
 use crate::health::status::PeerStatus;
+use crate::text;
 
 /// Returns the check for a fault of one of a peer's endpoints.
 pub(super) fn check(peer: &PeerStatus, fault: &Fault) -> Check {
@@ -44,8 +45,8 @@ pub(super) fn spare(peer: &PeerStatus, faults: &[Fault]) -> Vec<Check> {
     if !faults.is_empty() || peer.silent_endpoints.is_empty() {
         return faults.iter().map(|fault| check(peer, fault)).collect();
     }
-    let silent: Vec<_> = peer.silent_endpoints.iter().map(ToString::to_string).collect();
-    vec![Check::note(format!("{} did not answer when last tried", silent.join(" and ")))]
+    let silent = text::list(&peer.silent_endpoints);
+    vec![Check::note(format!("{silent} did not answer when last tried"))]
 }
 
 /// Returns why a peer that is up has no TCP connection.

@@ -14,6 +14,7 @@ use crate::doctor::facts::{Daemon, Facts, Observations};
 use crate::health::state::DaemonState;
 use crate::health::status::{ConfigurationStatus, InterfaceStatus, Refusal, Status};
 use crate::health::warning::{Kind, Warning};
+use crate::text;
 use crate::text::wrap::duration;
 
 pub(crate) const RUNS_IN_CONTAINER: &str = "hushwire runs in a container, and not on this host";
@@ -210,7 +211,7 @@ fn preshared_keys(keys: &PresharedKeys) -> Option<Check> {
             Some(Check::skipped("preshared keys not checked: hushwire did not respond"))
         }
         PresharedKeys::Stale(peers) => {
-            let peers = peers.join(" and ");
+            let peers = text::list(peers);
             Some(Check::failed(
                 Cause::PresharedKeyNotReloaded,
                 Context::between(THIS_MACHINE, &peers),
@@ -227,9 +228,7 @@ fn interface(facts: &Facts, interface: &InterfaceStatus, seen: &Observations) ->
             .with_footnote(containers::candidates_hint(facts, &seen.containers));
     }
 
-    let list = |prefixes: &[IpNet]| {
-        prefixes.iter().map(|prefix| prefix.addr().to_string()).collect::<Vec<_>>().join(" and ")
-    };
+    let list = |prefixes: &[IpNet]| text::list(prefixes.iter().map(IpNet::addr));
     let mut message = format!("{} is up with {}", interface.name, list(&interface.address));
     if !interface.missing.is_empty() {
         message += &format!(", without {}: IPv6 is disabled", list(&interface.missing));

@@ -4,6 +4,7 @@
 use super::check::{Check, Subject, THIS_MACHINE};
 use crate::cause::{Cause, Context};
 use crate::doctor::facts::gossip::{OtherCluster, OtherPort};
+use crate::text;
 
 pub(super) fn check(OtherPort { own, cluster }: &OtherPort) -> Check {
     let skipped = |reason| Check::skipped(format!("members not checked: {own} {reason}"));
@@ -14,7 +15,7 @@ pub(super) fn check(OtherPort { own, cluster }: &OtherPort) -> Check {
             ([_, ..], _) => {
                 let context = Context {
                     machine: THIS_MACHINE,
-                    peer: &apart.join(" and "),
+                    peer: &text::list(apart),
                     detail: &own.to_string(),
                 };
                 Check::failed(Cause::PortNotJoined, context)

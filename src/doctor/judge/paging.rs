@@ -12,7 +12,8 @@ use crate::alertmanager::observe::api::Labels;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
-use crate::text::{self, wrap::duration};
+use crate::text;
+use crate::text::wrap::duration;
 
 const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
 /// Alertmanager's defaults.

@@ -14,6 +14,7 @@ use crate::doctor::facts::{Daemon, Facts, Observations};
 use crate::health::cluster::GossipPort;
 use crate::health::state::Fallback;
 use crate::health::status::{PeerStatus, Status};
+use crate::text;
 use crate::text::wrap::duration;
 
 /// The largest difference between two clocks without a warning, in seconds: Alertmanager's default
@@ -115,7 +116,7 @@ fn udp_advice(facts: &Facts, status: &Status, peer: &PeerStatus) -> String {
     match &ports[..] {
         [] if endpoint.is_some() || has_endpoint => "let UDP pass in between".to_owned(),
         [] => "give one of the two an endpoint for UDP".to_owned(),
-        ports => format!("open {}, also in the firewalls on the path", ports.join(" and ")),
+        ports => format!("open {}, also in the firewalls on the path", text::list(ports)),
     }
 }
 
@@ -237,7 +238,7 @@ pub(super) fn local_drops(facts: &Facts, daemon: &Daemon, tunnels: &Tunnels) -> 
     }
 
     let failure = |Drops { cause, counter, rise, time, peers }: &Drops| {
-        let peer = &peers.join(" and ");
+        let peer = &text::list(peers);
         let time = duration(time.as_secs_f64());
         let detail = &format!("{rise} in {time} ({counter}), while the tunnel to {peer} fails");
         let context = Context { machine: THIS_MACHINE, peer, detail };
