@@ -148,7 +148,8 @@
 //!
 //! 1. `cli/commands/rolling.rs`, `wait_until_movable`: finds the live cluster, and repeats the next
 //!    two steps
-//! 2. `alertmanager/census.rs`, `take`: finds the member that answers at each overlay address
+//! 2. `alertmanager/census.rs`, `query_members`: finds the member that answers at each overlay
+//!    address
 //! 3. `alertmanager/convergence/joined/decision.rs`, `decide`: decides whether those members form
 //!    one cluster, and whether they include every live member of that cluster
 //! 4. `cli/commands/attach_plan.rs`, `plan`: decides how to restart the unit, and what to check

@@ -37,7 +37,7 @@ pub(crate) struct PeersOutside {
 }
 
 /// Queries the members concurrently, from the network namespace of the calling thread.
-pub(crate) fn take(
+pub(crate) fn query_members(
     members: &[Member],
     label: &str,
     timeout: Duration,
@@ -61,7 +61,7 @@ pub(crate) fn other_members(config: &Config) -> Vec<Member> {
 /// Finds the machines whose member answers on the overlay, and has not moved there.
 pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
     let peers = other_members(config);
-    let answers = take(&peers, label, QUERY_TIMEOUT);
+    let answers = query_members(&peers, label, QUERY_TIMEOUT);
     let mut outside = PeersOutside::default();
     for (peer, answer) in peers.into_iter().zip(answers) {
         match answer.map(|answer| answer.identity) {

@@ -418,7 +418,7 @@ impl LocalMember {
             is_cut_off,
         };
 
-        if strict::is_outdated(gossip) && !gossip.ip().is_loopback() {
+        if strict::is_address_gone(gossip) && !gossip.ip().is_loopback() {
             // The overlay's addresses have changed since Alertmanager started. It still lists its
             // peers but cannot reach them, so the cluster is not live.
         } else if has_tls && observed.api.is_err() {

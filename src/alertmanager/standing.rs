@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::container::Inspected;
+use super::container::AlertmanagerContainer;
 use super::launch_mode::LaunchMode;
 use super::live_cluster::{self, Exception, LiveCluster};
 use super::observe::discover::Process;
@@ -150,7 +150,7 @@ impl Standing {
         // A member counts as alone if its address no longer exists, or if `strict` blocks it. In
         // both cases, it still lists members that it cannot gossip with.
         let is_renumbered = !gossip.ip().is_loopback()
-            && process.in_its_netns(|| strict::is_outdated(gossip)) == Some(true);
+            && process.in_its_netns(|| strict::is_address_gone(gossip)) == Some(true);
         if is_renumbered || live_cluster::is_cut_off(process, config) {
             return Ok(alone);
         }
@@ -207,7 +207,7 @@ impl Target<'_> {
                 let found = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)
                     .and_then(|docker| docker.selected(&container.which))
                     .map_err(|error| PollError::Permanent(error.to_string()))?
-                    .map(Inspected::new);
+                    .map(AlertmanagerContainer::new);
                 let netns = Netns::Container(container.clone());
                 (
                     netns.to_string(),

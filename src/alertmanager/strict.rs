@@ -187,7 +187,7 @@ pub(super) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool 
 
 /// Returns true if a socket is bound to an address that no interface of the caller's namespace has
 /// any more.
-pub(crate) fn is_outdated(address: SocketAddr) -> bool {
+pub(crate) fn is_address_gone(address: SocketAddr) -> bool {
     let ip = address.ip();
     !ip.is_unspecified()
         && overlay::addresses_of_others(|_, _| false).iter().all(|(own, _)| *own != ip)

@@ -4,7 +4,7 @@
 //! The lines are derived only from what Docker and the running process report. Each value is quoted
 //! for YAML or for the shell.
 
-use super::{Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
+use super::{AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
 use crate::health::warning::DOCKER_SETUPS_PAGE;
@@ -18,7 +18,7 @@ const KEEP_COMMENT: &str = "  # keep this in a rollback";
 
 /// The lines to add to a container's definition.
 pub(crate) struct Additions<'a> {
-    container: &'a Inspected,
+    container: &'a AlertmanagerContainer,
     /// The launcher's arguments, up to Alertmanager's binary.
     launcher: &'a [String],
     /// Alertmanager's binary and flags, if the launcher can simply go in front of them.
@@ -33,7 +33,7 @@ pub(crate) struct Additions<'a> {
 impl<'a> Additions<'a> {
     /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its
     /// options and `--`.
-    pub(crate) fn of(container: &'a Inspected, launcher: &'a [String]) -> Option<Self> {
+    pub(crate) fn of(container: &'a AlertmanagerContainer, launcher: &'a [String]) -> Option<Self> {
         let mut directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
         directories.retain(|directory| !container.mounts_from_host(directory));
         if container.is_prepared() && directories.is_empty() {
@@ -180,7 +180,7 @@ fn remove_flag(words: &mut Vec<String>, name: &str) {
 
 /// Returns true for an anonymous volume of an earlier container, which Compose passes on by its
 /// generated name.
-fn is_inherited(container: &Inspected, mount: &Mount) -> bool {
+fn is_inherited(container: &AlertmanagerContainer, mount: &Mount) -> bool {
     container.details.service().is_some()
         && mount.name.len() == 64
         && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -231,8 +231,10 @@ mod tests {
             "Mounts": [{"Type": "volume", "Name": "1e5", "Destination": "/alertmanager"}],
         });
         change(&mut report);
-        let container =
-            Inspected { details: serde_json::from_value(report).unwrap(), process: None };
+        let container = AlertmanagerContainer {
+            details: serde_json::from_value(report).unwrap(),
+            process: None,
+        };
         let launcher = ["exec", "--wait=30", "--"].map(String::from);
         Some(Additions::of(&container, &launcher)?.render("machine1", old_port))
     }

@@ -23,7 +23,7 @@ pub(crate) const LAUNCHER: &str = "/opt/hushwire/hushwire";
 pub(crate) const STOP_TIMEOUT: i64 = 30;
 
 /// A container, and the Alertmanager that runs in it.
-pub(crate) struct Inspected {
+pub(crate) struct AlertmanagerContainer {
     pub(crate) details: Details,
     pub(crate) process: Option<Process>,
 }
@@ -36,7 +36,7 @@ pub(crate) fn is_host() -> bool {
 }
 
 /// Returns the containers of Alertmanager, including stopped ones.
-pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
+pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<AlertmanagerContainer>, Absent> {
     let running: Vec<_> =
         discover::alertmanagers().filter_map(|process| process.container()).collect();
     let may_match = |listed: &Listed| {
@@ -45,12 +45,12 @@ pub(crate) fn find_all(docker: &Docker<'_>) -> Result<Vec<Inspected>, Absent> {
             || listed.mounts.iter().any(|mount| mount.destination == Path::new(LAUNCHER_DIRECTORY))
             || running.iter().any(|(_, id)| *id == listed.id)
     };
-    let all = docker.find_all(may_match)?.into_iter().map(Inspected::new);
-    Ok(all.filter(Inspected::is_alertmanager).collect())
+    let all = docker.find_all(may_match)?.into_iter().map(AlertmanagerContainer::new);
+    Ok(all.filter(AlertmanagerContainer::is_alertmanager).collect())
 }
 
 /// Returns a sentence that names the running containers; `None` if none is running.
-pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
+pub(crate) fn describe_running(all: &[AlertmanagerContainer]) -> Option<String> {
     let running = all.iter().filter(|container| container.details.state.running);
     let mut names: Vec<_> = running.map(|container| container.details.name()).collect();
     names.sort_unstable();
@@ -61,7 +61,7 @@ pub(crate) fn name_running(all: &[Inspected]) -> Option<String> {
     }
 }
 
-impl Inspected {
+impl AlertmanagerContainer {
     pub(crate) fn new(details: Details) -> Self {
         let is_inside =
             |process: &Process| process.container().is_some_and(|(_, id)| id == details.id);

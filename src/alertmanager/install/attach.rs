@@ -429,7 +429,7 @@ pub(crate) fn possible_members() -> Vec<Process> {
 
 /// Explains why no Alertmanager of this machine is on the overlay, with the command or the line
 /// that fixes it.
-pub(crate) fn explain() -> Option<String> {
+pub(crate) fn explain_not_on_overlay() -> Option<String> {
     let here = possible_members();
     if let Some(advice) = explain_wrapper(&here) {
         return Some(advice);

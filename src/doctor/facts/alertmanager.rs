@@ -99,7 +99,7 @@ pub(crate) struct OpenPort {
     /// True if that process is a proxy, such as HAProxy.
     pub(crate) is_proxy: bool,
     /// True if no interface has its address any more.
-    pub(crate) is_outdated: bool,
+    pub(crate) is_address_gone: bool,
     /// True for an Alertmanager whose gossip `strict` blocks.
     pub(crate) is_cut_off: bool,
 }

@@ -144,7 +144,7 @@ impl Section<'_> {
                 format!("{}. Otherwise, {}", Cause::PeerAddress.fix(context), self.launcher_fix());
             return Check::failed(Cause::PeerAddress, context).with_fix(fix);
         }
-        if open.is_outdated && !is_listening {
+        if open.is_address_gone && !is_listening {
             return Check::failed_here(Cause::OutdatedAddress, &address.to_string());
         }
 
@@ -279,7 +279,7 @@ mod tests {
         moved_to(Some("10.99.0.2:9094"), |_| ())
             .fails(Cause::PeerAddress, "the address of machine2");
         moved_to(None, |scene| {
-            scene.open_port("alertmanager", "10.98.0.1:9094").is_outdated = true
+            scene.open_port("alertmanager", "10.98.0.1:9094").is_address_gone = true
         })
         .fails(Cause::OutdatedAddress, "no longer has");
     }

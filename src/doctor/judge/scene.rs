@@ -172,7 +172,7 @@ impl Scene {
             address: address(at),
             program: Some(program.into()),
             is_proxy: false,
-            is_outdated: false,
+            is_address_gone: false,
             is_cut_off: false,
         });
         ports.last_mut().unwrap()

@@ -92,7 +92,7 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
             // Nothing will restart this Alertmanager unless its parent is a launcher.
             let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
             let needs_fix = facts.deployment.is_host() && !is_supervised;
-            Some(Launch::Alone { fix: needs_fix.then(attach::explain).flatten() })
+            Some(Launch::Alone { fix: needs_fix.then(attach::explain_not_on_overlay).flatten() })
         }
         LaunchMode::Migrating(step) => Some(Launch::Migrating(step)),
         LaunchMode::Overlay | LaunchMode::Unchanged => None,
@@ -206,7 +206,7 @@ impl<'a> Inspector<'a> {
             let outdated = listeners
                 .iter()
                 .map(|listener| listener.address)
-                .filter(|address| address.port() == own.port() && strict::is_outdated(*address))
+                .filter(|address| address.port() == own.port() && strict::is_address_gone(*address))
                 .collect();
 
             // If Alertmanager's flags are hidden, use the label that the daemon has seen in its
@@ -247,7 +247,7 @@ impl<'a> Inspector<'a> {
             address: socket.address,
             program: socket.process.map(|process| process.name()),
             is_proxy: socket.process.is_some_and(live_cluster::is_proxy),
-            is_outdated: outdated.contains(&socket.address),
+            is_address_gone: outdated.contains(&socket.address),
             is_cut_off: socket.process.is_some_and(|process| {
                 process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)
             }),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::host::is_driver;
 use crate::alertmanager::container::{
-    self, Inspected, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY,
+    self, AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY,
 };
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::observe::discover::Process;
@@ -93,7 +93,7 @@ fn query_docker(
     let all = container::find_all(&docker)?;
 
     let mut bad_references = Vec::new();
-    for Inspected { details, .. } in &all {
+    for AlertmanagerContainer { details, .. } in &all {
         if let Some(reference) = BadReference::of(details, &docker)? {
             let replacement = volumes_from::replacement(details);
             bad_references.push(VolumesFrom {
@@ -114,7 +114,7 @@ fn query_docker(
 
 fn setup(
     config: &Config,
-    all: &[Inspected],
+    all: &[AlertmanagerContainer],
     docker: &Docker<'_>,
     is_missing: bool,
 ) -> Option<Setup> {
@@ -135,12 +135,16 @@ fn setup(
         all: described,
         is_member_missing: is_missing,
         selected,
-        running: container::name_running(all),
+        running: container::describe_running(all),
         lacks_launcher: !Path::new(LAUNCHER).exists(),
     })
 }
 
-fn describe(container: &Inspected, config: &Config, selected: Option<&Details>) -> Container {
+fn describe(
+    container: &AlertmanagerContainer,
+    config: &Config,
+    selected: Option<&Details>,
+) -> Container {
     let details = &container.details;
     let volume = container.storage().and_then(|storage| container.anonymous_volume(&storage));
     Container {
@@ -164,7 +168,7 @@ fn describe(container: &Inspected, config: &Config, selected: Option<&Details>) 
     }
 }
 
-fn is_meant_for_us(container: &Inspected, config: &Config) -> bool {
+fn is_meant_for_us(container: &AlertmanagerContainer, config: &Config) -> bool {
     let (_, options) = container.launcher().unwrap_or_default();
     let named = flag::value(&options, "--config");
     container.details.should_run()
@@ -174,13 +178,13 @@ fn is_meant_for_us(container: &Inspected, config: &Config) -> bool {
 }
 
 /// Returns true if a container's Alertmanager runs in the network namespace of another container.
-fn shares_netns(container: &Inspected, other: &Details) -> bool {
+fn shares_netns(container: &AlertmanagerContainer, other: &Details) -> bool {
     let other = other.pid().map(|pid| Process { pid: pid.cast_unsigned() });
     container.process.zip(other).is_some_and(|(process, other)| process.shares_netns(other))
 }
 
 /// Returns the member's configuration file if it is the stock image's unmodified example.
-fn example_configuration(member: &Inspected, docker: &Docker<'_>) -> Option<PathBuf> {
+fn example_configuration(member: &AlertmanagerContainer, docker: &Docker<'_>) -> Option<PathBuf> {
     let details = &member.details;
     let is_stock = ["prom/alertmanager", "prometheus/alertmanager"]
         .iter()

@@ -23,7 +23,7 @@ pub(crate) fn find(
     } else if let Some(container) = container(interface, netns) {
         return Starter::Container(container);
     } else {
-        attach::explain()
+        attach::explain_not_on_overlay()
     };
     advice.map_or(Starter::Unknown, Starter::Known)
 }

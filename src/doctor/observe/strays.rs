@@ -92,7 +92,8 @@ impl Survey {
             None => fetch_label(&facts.interface).unwrap_or_default(),
         };
         // Another check reports that the namespace cannot be entered.
-        let answers = netns.inside(|| census::take(&members, &label, TIMEOUT)).unwrap_or_default();
+        let answers =
+            netns.inside(|| census::query_members(&members, &label, TIMEOUT)).unwrap_or_default();
 
         let mut responders = Vec::new();
         for (member, answer) in members.into_iter().zip(answers) {

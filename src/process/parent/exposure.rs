@@ -115,7 +115,9 @@ impl Exposure {
     ) -> Option<Warning> {
         let sockets = observed.in_interface_netns();
         let is_elsewhere = observed.there.is_some();
-        if !is_elsewhere && sockets.gossiping().any(|socket| strict::is_outdated(socket.address)) {
+        if !is_elsewhere
+            && sockets.gossiping().any(|socket| strict::is_address_gone(socket.address))
+        {
             return Some(self.outside_warning(Outside::OutdatedAddress));
         }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{hooks, restart_container};
-use crate::alertmanager::container::{self, Inspected};
+use crate::alertmanager::container::{self, AlertmanagerContainer};
 use crate::alertmanager::install::debian;
 use crate::alertmanager::install::uninstall::{self, Plan};
 use crate::alertmanager::systemd::record::{self, Mode};
@@ -47,7 +47,7 @@ fn warn_of_bad_volumes_from(warn: Warn) {
     let find = || {
         let docker = Docker::new(Path::new(DOCKER_SOCKET), DOCKER_TIMEOUT)?;
         let mut problems = Vec::new();
-        for Inspected { details, .. } in container::find_all(&docker)? {
+        for AlertmanagerContainer { details, .. } in container::find_all(&docker)? {
             let reference = BadReference::of(&details, &docker)?;
             problems.extend(reference.map(|reference| reference.describe(details.name())));
         }

@@ -158,7 +158,7 @@ fn gather_members(
     label: Option<&str>,
     timeout: Duration,
 ) -> MemberFacts {
-    let answers = census::take(&machines.reachable, label.unwrap_or_default(), timeout);
+    let answers = census::query_members(&machines.reachable, label.unwrap_or_default(), timeout);
 
     let mut facts = MemberFacts::default();
     for (member, answer) in machines.reachable.iter().zip(answers) {

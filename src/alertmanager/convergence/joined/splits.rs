@@ -54,7 +54,7 @@ impl Responder {
 /// `members` must begin with this machine's member. Call this in that member's network namespace.
 pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
     let timeout = EXCHANGE_TIMEOUT;
-    let answers = census::take(members, label, timeout);
+    let answers = census::query_members(members, label, timeout);
     let running = answers.iter().filter(|answer| !matches!(answer, Err(Error::Connect(_)))).count();
     let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
     let mut responders = Vec::new();

@@ -16,7 +16,7 @@ use super::daemon::Daemon;
 use super::interrupt::Guard;
 use super::{Environment, Failure, load, print_outcome, remark};
 use crate::alertmanager::container::additions::Additions;
-use crate::alertmanager::container::{self, Inspected};
+use crate::alertmanager::container::{self, AlertmanagerContainer};
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::install::port_holder::PortHolder;
 use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
@@ -84,8 +84,8 @@ pub(super) fn attach(
 
     let no_docker = |error| refusal(format_args!("{error}{}", rootless_note()));
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(no_docker)?;
-    let found = docker.selected(&wanted.which).map_err(no_docker)?.map(Inspected::new);
-    let running = container::name_running(&container::find_all(&docker).map_err(refusal)?);
+    let found = docker.selected(&wanted.which).map_err(no_docker)?.map(AlertmanagerContainer::new);
+    let running = container::describe_running(&container::find_all(&docker).map_err(refusal)?);
     if !request.force {
         refuse_unsafe_attach(&host, &wanted, found.as_ref(), running.as_deref())?;
     }
@@ -269,7 +269,7 @@ fn parse_container(target: &str, config: &Config) -> Result<Container, Failure> 
 fn refuse_unsafe_attach(
     host: &Host,
     wanted: &Container,
-    found: Option<&Inspected>,
+    found: Option<&AlertmanagerContainer>,
     running: Option<&str>,
 ) -> Result<(), Failure> {
     let main_process = found
@@ -334,7 +334,7 @@ fn refuse_unsafe_attach(
 }
 
 /// Returns another program that is bound to the gossip port in a container's network namespace.
-fn port_holder(container: &Inspected, config: &Config) -> Option<PortHolder> {
+fn port_holder(container: &AlertmanagerContainer, config: &Config) -> Option<PortHolder> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
     let is_member =
         |process: Process| process.container().is_some_and(|(_, id)| id == container.details.id);
@@ -477,7 +477,7 @@ impl Member {
 fn describe(
     request: &Request<'_>,
     host: &Host,
-    found: Option<&Inspected>,
+    found: Option<&AlertmanagerContainer>,
     attached: Attached,
 ) -> String {
     let target = request.target;
@@ -508,7 +508,11 @@ fn describe(
 
 /// Returns the lines to add to the container's definition, and when to deploy them. The text is
 /// empty if the definition needs no change.
-fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+fn instructions(
+    request: &Request<'_>,
+    config: &Config,
+    container: &AlertmanagerContainer,
+) -> String {
     let mut launcher = vec!["exec".to_owned()];
     if !container.details.is_on_host_network() {
         launcher.push("--wait=30".to_owned());
@@ -551,7 +555,11 @@ fn instructions(request: &Request<'_>, config: &Config, container: &Inspected) -
 }
 
 /// Returns when to deploy a changed container, so that its cluster does not split.
-fn deploy_order(request: &Request<'_>, config: &Config, container: &Inspected) -> String {
+fn deploy_order(
+    request: &Request<'_>,
+    config: &Config,
+    container: &AlertmanagerContainer,
+) -> String {
     let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
         "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
