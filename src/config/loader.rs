@@ -258,7 +258,7 @@ fn load_key<K: FromStr<Err = KeyError>>(
 
     let path = original(file, configuration, environment);
     if let Some(service) = &environment.service
-        && service.has_in_store(file, configuration)
+        && service.uses_secret_store(file, configuration)
     {
         // Skip the mode check: the secret store sets the file's mode, and the service accepts any
         // mode.

@@ -20,7 +20,7 @@ impl Netns {
     }
 
     /// Returns true if `NAME.netns` exists and contains more than comments, or is unreadable.
-    pub(crate) fn is_named_beside(config: &Path) -> bool {
+    pub(crate) fn has_override_file(config: &Path) -> bool {
         !append("", config).is_ok_and(|text| text.is_empty())
     }
 

@@ -60,7 +60,7 @@ impl ServiceUser {
 
     /// Returns true if the unit loads a key from a secret store instead of the configuration's
     /// directory.
-    pub(crate) fn has_in_store(&self, file: &Path, configuration: &Path) -> bool {
+    pub(crate) fn uses_secret_store(&self, file: &Path, configuration: &Path) -> bool {
         let usual = std::path::absolute(configuration.with_file_name(file)).unwrap_or_default();
         self.source(file).is_some_and(|source| source != usual)
     }

@@ -68,13 +68,13 @@ impl OverlayNetns {
     }
 
     /// Returns true if a later call of [`Self::inside`] may succeed after this error.
-    pub(crate) fn may_return(error: &io::Error) -> bool {
+    pub(crate) fn is_transient(error: &io::Error) -> bool {
         error.kind() == io::ErrorKind::NotFound
     }
 
     /// Returns the cause of an error of [`Self::inside`], or its fix.
     pub(crate) fn explain(error: &io::Error) -> &'static str {
-        if Self::may_return(error) {
+        if Self::is_transient(error) {
             "the container of the interface has just exited, or Docker does not name it"
         } else if geteuid().is_root() {
             "this process lacks CAP_SYS_ADMIN to enter the container"

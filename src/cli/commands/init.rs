@@ -202,7 +202,7 @@ pub(super) fn run(
     );
     let mut notes = comment(&wrote);
     if let Some(service) =
-        load::service(config, deployment).filter(|service| service.has_in_store(name, config))
+        load::service(config, deployment).filter(|service| service.uses_secret_store(name, config))
     {
         notes += &comment(&format!(
             "note: {0}.service loads its key from elsewhere, so move this one there; see `systemctl cat {0}`.",

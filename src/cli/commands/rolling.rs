@@ -63,7 +63,7 @@ pub(super) fn check_joined(
 
     let netns = OverlayNetns::of(status, Some(config));
     let checked = netns.inside(|| check.poll(config, status, left));
-    checked.unwrap_or_else(|error| match OverlayNetns::may_return(&error) {
+    checked.unwrap_or_else(|error| match OverlayNetns::is_transient(&error) {
         true => Err(NotJoined::Yet(vec![describe_netns_error(&error)])),
         false => Err(NotJoined::Never(describe_netns_error(&error))),
     })

@@ -314,7 +314,7 @@ fn in_overlay_netns(
 ) -> Result<Progress, Failure> {
     match OverlayNetns::of(status, Some(config)).inside(poll) {
         Ok(progress) => progress.map_err(Failure::failed),
-        Err(error) if OverlayNetns::may_return(&error) => {
+        Err(error) if OverlayNetns::is_transient(&error) => {
             let missing = vec![describe_netns_error(&error)];
             Ok(Progress { missing, pause: JOINED_INTERVAL, ..Progress::default() })
         }
@@ -348,7 +348,7 @@ fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
 /// machine's `netns`.
 fn ignored_netns_problem(status: &Status) -> Option<String> {
     let running = status.configuration.as_ref().filter(|running| !running.reload_successful)?;
-    (status.interface.netns.is_none() && Netns::is_named_beside(&running.path)).then(|| {
+    (status.interface.netns.is_none() && Netns::has_override_file(&running.path)).then(|| {
         let file = Netns::path_beside(&running.path);
         format!(
             "hushwire runs without {}, for which `hushwire doctor` has the reason",

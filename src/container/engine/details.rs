@@ -155,7 +155,7 @@ impl Details {
 
     /// Returns true if `stop_timeout` can be trusted. Orchestrators and podman-compose apply their
     /// own timeout, and do not record it in the container.
-    pub(crate) fn shows_stop_timeout(&self) -> bool {
+    pub(crate) fn is_stop_timeout_known(&self) -> bool {
         !self.is_orchestrated() && !self.config.labels.contains_key("io.podman.compose.project")
     }
 

@@ -316,7 +316,7 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
         let fix = "unless a proxy serves it, publish port 9093 for each Prometheus";
         risks.push(note(problem).with_fix(fix));
     }
-    if member.stops_too_fast && details.shows_stop_timeout() {
+    if member.stops_too_fast && details.is_stop_timeout_known() {
         let line = if details.service().is_some() {
             format!("stop_grace_period: {STOP_TIMEOUT}s")
         } else {

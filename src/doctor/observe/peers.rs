@@ -188,7 +188,7 @@ impl Prober<'_> {
 fn classify_ping_error(error: &io::Error) -> NoPings {
     if error.kind() == ErrorKind::PermissionDenied {
         NoPings::Denied
-    } else if OverlayNetns::may_return(error) {
+    } else if OverlayNetns::is_transient(error) {
         NoPings::Failed(OverlayNetns::explain(error).to_owned())
     } else {
         NoPings::Failed(format!("cannot ping: {error}"))
