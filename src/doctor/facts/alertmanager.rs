@@ -23,7 +23,7 @@ pub(crate) struct Alertmanager {
     /// device, or if the configuration says that this machine has none.
     pub(crate) member: Option<Member>,
     /// Why the namespace of the interface cannot be entered.
-    pub(crate) not_entered: Option<&'static str>,
+    pub(crate) netns_error: Option<&'static str>,
     /// Set if the launcher has not put Alertmanager on the overlay.
     pub(crate) launch: Option<Launch>,
     pub(crate) strays: Vec<Stray>,

@@ -96,7 +96,7 @@ impl ClusterView {
     }
 
     /// Returns true if a diagnosis with this cause needs a fix on this machine only.
-    pub(crate) fn has_own(&self, cause: Cause) -> bool {
+    pub(crate) fn has_local_diagnosis(&self, cause: Cause) -> bool {
         self.diagnoses.iter().any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own])
     }
 

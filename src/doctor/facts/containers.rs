@@ -59,7 +59,7 @@ pub(crate) struct Setup {
 pub(crate) struct Container {
     pub(crate) details: Details,
     /// True if it should run, and has the launcher for this overlay.
-    pub(crate) is_meant_for_us: bool,
+    pub(crate) is_set_up_for_overlay: bool,
     pub(crate) gets_interface: bool,
     /// The path of the launcher in its command.
     pub(crate) launcher: Option<PathBuf>,
@@ -96,6 +96,6 @@ impl Containers {
 
 impl Container {
     pub(crate) fn is_member(&self) -> bool {
-        self.is_meant_for_us && self.gets_interface
+        self.is_set_up_for_overlay && self.gets_interface
     }
 }

@@ -11,7 +11,7 @@ pub(crate) struct Gossip {
     pub(crate) slow_peer: Option<SlowPeer>,
     /// `None` without a member list, or while a member is outside the overlay, because that member
     /// would be reported a second time, as missing.
-    pub(crate) roll_call: Option<RollCall>,
+    pub(crate) listing: Option<MemberListing>,
     /// The clusters on the gossip ports after the first, such as Grafana's.
     pub(crate) other_ports: Vec<OtherPort>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct SlowPeer {
 
 /// The result of comparing the healthy peers with Alertmanager's member list.
 #[derive(Default)]
-pub(crate) struct RollCall {
+pub(crate) struct MemberListing {
     /// True if every peer with a member is healthy.
     pub(crate) has_all_peers: bool,
     pub(crate) present: Vec<String>,

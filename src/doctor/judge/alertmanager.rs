@@ -17,7 +17,7 @@ pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
         (Some(member), Some(config)) => Section { facts, config, seen, member }.checks(),
         _ => alertmanager.launch.iter().map(|launch| launch_failure(facts, seen, launch)).collect(),
     };
-    if let Some(reason) = alertmanager.not_entered {
+    if let Some(reason) = alertmanager.netns_error {
         checks.push(Check::skipped(format!("not checked: {reason}")));
     }
     checks.extend(containers::outside_overlay(facts, seen));
@@ -344,7 +344,7 @@ mod tests {
             .notes("`hushwire install-launcher");
         after(|scene| {
             scene.seen.alertmanager.member = None;
-            scene.seen.alertmanager.not_entered = Some("run this as root");
+            scene.seen.alertmanager.netns_error = Some("run this as root");
         })
         .skips("Alertmanager: not checked: run this as root");
     }

@@ -177,7 +177,7 @@ fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Ch
 /// Returns a failure if the member is missing because hushwire puts the interface into the wrong
 /// namespace.
 fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
-    if let Some(container) = setup.all.iter().find(|container| container.is_meant_for_us) {
+    if let Some(container) = setup.all.iter().find(|container| container.is_set_up_for_overlay) {
         return Some(not_selected(config, setup, &container.details));
     }
 

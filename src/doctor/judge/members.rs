@@ -24,7 +24,7 @@ pub(super) fn checks(
     seen: &Observations,
     member: &Member,
 ) -> Vec<Check> {
-    let (Some(roll_call), Some(listed)) = (&seen.gossip.roll_call, &member.listed) else {
+    let (Some(listing), Some(listed)) = (&seen.gossip.listing, &member.listed) else {
         return Vec::new();
     };
 
@@ -33,7 +33,7 @@ pub(super) fn checks(
         checks.push(Check::failed_here(Cause::StaleMember, &machine));
     }
     // While a peer is unhealthy, an unknown address may be that peer's.
-    if roll_call.has_all_peers {
+    if listing.has_all_peers {
         let addresses: BTreeSet<_> = listed.iter().map(|(address, _)| *address).collect();
         for unknown in addresses.iter().filter(|address| machine_at(config, address.ip()).is_none())
         {
@@ -41,22 +41,22 @@ pub(super) fn checks(
         }
     }
 
-    checks.extend(roll_call.missing.iter().map(|missing| explain_missing(facts, member, missing)));
-    if let Some(error) = &roll_call.error {
+    checks.extend(listing.missing.iter().map(|missing| explain_missing(facts, member, missing)));
+    if let Some(error) = &listing.error {
         checks.push(Check::skipped(format!("members not checked: {error}")));
-    } else if roll_call.missing.is_empty() && !roll_call.present.is_empty() {
-        let present = roll_call.present.join(", ");
+    } else if listing.missing.is_empty() && !listing.present.is_empty() {
+        let present = listing.present.join(", ");
         checks.push(Check::passed(format!("its cluster has every healthy peer: {present}")));
     }
 
-    if !roll_call.reached_by_udp.is_empty() {
+    if !listing.reached_by_udp.is_empty() {
         checks.push(Check::passed(format!(
             "UDP gossip reaches {}",
-            roll_call.reached_by_udp.join(", ")
+            listing.reached_by_udp.join(", ")
         )));
     }
-    if let Some(status) = facts.status().filter(|_| !roll_call.udp_blocked.is_empty()) {
-        let peer = &roll_call.udp_blocked.join(", ");
+    if let Some(status) = facts.status().filter(|_| !listing.udp_blocked.is_empty()) {
+        let peer = &listing.udp_blocked.join(", ");
         let failure = Check::failed(Cause::NoUdpGossip, Context { peer, ..Context::default() });
         checks.push(failure.with_host_fix(firewall::udp_fix(facts, status, &seen.firewalls, peer)));
     }
@@ -153,7 +153,7 @@ mod tests {
                 there,
                 has_no_label: true,
             };
-            scene.roll_call().missing.push(missing);
+            scene.listing().missing.push(missing);
             change(scene);
         })
     }
@@ -188,7 +188,7 @@ mod tests {
         let with = |extra, has_all_peers| {
             after(|scene| {
                 scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.2:9094", extra]);
-                scene.roll_call().has_all_peers = has_all_peers;
+                scene.listing().has_all_peers = has_all_peers;
             })
         };
         with("10.99.0.2:9094", true).fails(Cause::StaleMember, "previous instance of machine2");
@@ -198,13 +198,13 @@ mod tests {
 
     #[test]
     fn gossip_must_pass_over_udp_too() {
-        after(|scene| scene.roll_call().udp_blocked.push("machine2".into()))
+        after(|scene| scene.listing().udp_blocked.push("machine2".into()))
             .fails(Cause::NoUdpGossip, "allow hush0 on machine2 and here");
     }
 
     #[test]
     fn members_that_were_not_probed_do_not_pass() {
-        after(|scene| scene.roll_call().error = Some("gone".into()))
+        after(|scene| scene.listing().error = Some("gone".into()))
             .skips("gone")
             .omits("every healthy peer");
     }

@@ -16,7 +16,7 @@ use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::*;
 use crate::doctor::facts::containers::{Container, Setup};
-use crate::doctor::facts::gossip::RollCall;
+use crate::doctor::facts::gossip::MemberListing;
 use crate::doctor::facts::startup::{Boot, Startup, Unit};
 use crate::doctor::facts::supervisor::Supervisor;
 use crate::doctor::facts::tunnels::{PING_COUNT, PeerProbe, Replies, Traffic, Tunnel};
@@ -92,11 +92,11 @@ impl Scene {
             owner: Some(Owner { uid: UID, name: None }),
         };
         seen.startup = Startup::Service(unit(Boot::Starts));
-        seen.gossip.roll_call = Some(RollCall {
+        seen.gossip.listing = Some(MemberListing {
             has_all_peers: true,
             present: vec!["machine2".into()],
             reached_by_udp: vec!["machine2".into()],
-            ..RollCall::default()
+            ..MemberListing::default()
         });
 
         let facts = Facts {
@@ -136,7 +136,7 @@ impl Scene {
         self.status().interface.detail = "detached: container am is not running".into();
         self.probe().tunnel = Tunnel::Up { spare_faults: Vec::new(), traffic: None };
         self.seen.alertmanager.member = None;
-        self.seen.gossip.roll_call = None;
+        self.seen.gossip.listing = None;
     }
 
     /// Makes machine2 silent, without a known fault.
@@ -149,7 +149,7 @@ impl Scene {
         self.cluster().cluster.machines[1].report = None;
         self.cluster().clock_offsets.clear();
         self.probe().tunnel = Tunnel::Silent(vec![None]);
-        self.seen.gossip.roll_call = Some(RollCall::default());
+        self.seen.gossip.listing = Some(MemberListing::default());
     }
 
     /// Takes the member off the overlay. It listens on `open` instead, if that is given.
@@ -160,7 +160,7 @@ impl Scene {
         member.listed = None;
         member.advertised = None;
         member.open_ports.clear();
-        self.seen.gossip.roll_call = None;
+        self.seen.gossip.listing = None;
         if let Some(open) = open {
             self.open_port("alertmanager", open);
         }
@@ -182,7 +182,7 @@ impl Scene {
     pub(super) fn add_stray(&mut self, at: &str, state: StrayState) {
         let stray = Stray { address: address(at), machine: Some("machine2".into()), state };
         self.seen.alertmanager.strays.push(stray);
-        self.seen.gossip.roll_call = None;
+        self.seen.gossip.listing = None;
     }
 
     /// Makes the daemon observe a trouble with machine2.
@@ -207,7 +207,7 @@ impl Scene {
         self.follow_container();
         let container = || Container {
             details: details(json!({})),
-            is_meant_for_us: true,
+            is_set_up_for_overlay: true,
             gets_interface: true,
             launcher: Some("/opt/hushwire/hushwire".into()),
             waits: true,
@@ -296,8 +296,8 @@ impl Scene {
         self.api().metrics.as_mut().unwrap()
     }
 
-    pub(super) fn roll_call(&mut self) -> &mut RollCall {
-        self.seen.gossip.roll_call.as_mut().unwrap()
+    pub(super) fn listing(&mut self) -> &mut MemberListing {
+        self.seen.gossip.listing.as_mut().unwrap()
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn inspect(
             if status.interface.attached { netns.inside(|| ()) } else { Ok(()) }
         }
     };
-    found.not_entered = entered.err().map(|error| OverlayNetns::explain(&error));
+    found.netns_error = entered.err().map(|error| OverlayNetns::explain(&error));
 
     found.strays = strays::find(facts, status, netns, found.member.as_ref());
     found.strict = strays::strict(facts, netns);

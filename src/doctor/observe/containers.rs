@@ -149,7 +149,7 @@ fn describe(
     let volume = container.storage().and_then(|storage| container.anonymous_volume(&storage));
     Container {
         details: details.clone(),
-        is_meant_for_us: is_meant_for_us(container, config),
+        is_set_up_for_overlay: is_set_up_for_overlay(container, config),
         gets_interface: match selected {
             Some(selected) => selected.id == details.id || shares_netns(container, selected),
             None => config.interface.netns.is_none() && details.is_on_host_network(),
@@ -168,7 +168,7 @@ fn describe(
     }
 }
 
-fn is_meant_for_us(container: &AlertmanagerContainer, config: &Config) -> bool {
+fn is_set_up_for_overlay(container: &AlertmanagerContainer, config: &Config) -> bool {
     let (_, options) = container.launcher().unwrap_or_default();
     let named = flag::value(&options, "--config");
     container.details.should_run()

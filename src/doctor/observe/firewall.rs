@@ -28,8 +28,8 @@ pub(super) fn inspect(
     gossip: &Gossip,
 ) -> Firewalls {
     let causes = [Cause::IngressFirewall, Cause::EgressFirewall, Cause::ConnectionsUnanswered];
-    let is_suspected = causes.into_iter().any(|cause| view.has_own(cause))
-        || gossip.roll_call.as_ref().is_some_and(|roll_call| !roll_call.udp_blocked.is_empty());
+    let is_suspected = causes.into_iter().any(|cause| view.has_local_diagnosis(cause))
+        || gossip.listing.as_ref().is_some_and(|listing| !listing.udp_blocked.is_empty());
     if !is_suspected {
         return Firewalls::default();
     }
@@ -47,8 +47,9 @@ pub(super) fn inspect(
     };
     // Another check reports that the namespace cannot be entered.
     let mut firewalls = netns.inside(read).unwrap_or_default();
-    firewalls.is_filter_refusing =
-        view.has_own(Cause::IngressFirewall) && facts.config.is_some() && keeps_refusing(status);
+    firewalls.is_filter_refusing = view.has_local_diagnosis(Cause::IngressFirewall)
+        && facts.config.is_some()
+        && keeps_refusing(status);
     firewalls
 }
 

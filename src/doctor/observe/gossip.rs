@@ -13,7 +13,7 @@ use crate::container::overlay_netns::OverlayNetns;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member};
 use crate::doctor::facts::gossip::{
-    Gossip, Missing, OtherCluster, OtherPort, Response, RollCall, SlowPeer,
+    Gossip, MemberListing, Missing, OtherCluster, OtherPort, Response, SlowPeer,
 };
 use crate::doctor::facts::tunnels::PeerProbe;
 use crate::sys::parallel;
@@ -40,9 +40,9 @@ pub(super) fn probe(
             && alertmanager.strays.is_empty()
         {
             let expected = config.peers.iter().filter(|peer| config.gossips_with(peer)).count();
-            let roll_call = roll_call(facts, netns, member, listed, &peers);
-            gossip.roll_call =
-                Some(RollCall { has_all_peers: peers.len() >= expected, ..roll_call });
+            let listing = listing(facts, netns, member, listed, &peers);
+            gossip.listing =
+                Some(MemberListing { has_all_peers: peers.len() >= expected, ..listing });
         }
     }
     gossip
@@ -79,14 +79,14 @@ fn confirm_above(
     (second > limit).then_some(first.min(second))
 }
 
-fn roll_call(
+fn listing(
     facts: &Facts,
     netns: &OverlayNetns,
     member: &Member,
     listed: &Alive,
     peers: &[&PeerProbe],
-) -> RollCall {
-    let mut roll_call = RollCall::default();
+) -> MemberListing {
+    let mut listing = MemberListing::default();
     let mut present = Vec::new();
     let mut missing = Vec::new();
     for PeerProbe { peer, .. } in peers {
@@ -96,7 +96,7 @@ fn roll_call(
             peer.allowed_ips.iter().any(|prefix| prefix.contains(&address.ip()))
         };
         if listed.iter().any(|(address, _)| belongs_to_peer(address)) {
-            roll_call.present.push(name.clone());
+            listing.present.push(name.clone());
             present.extend(address.map(|address| (name, address)));
         } else {
             missing.extend(address.map(|address| (name, address)));
@@ -106,8 +106,8 @@ fn roll_call(
     if !missing.is_empty() {
         let probe = |(name, address)| probe_missing(member, name, address);
         match netns.inside(|| parallel::map(missing, probe)) {
-            Ok(missing) => roll_call.missing = missing,
-            Err(error) => roll_call.error = Some(error.to_string()),
+            Ok(missing) => listing.missing = missing,
+            Err(error) => listing.error = Some(error.to_string()),
         }
     }
 
@@ -117,13 +117,13 @@ fn roll_call(
         };
         for (name, udp) in netns.inside(|| parallel::map(present, probe)).unwrap_or_default() {
             match udp {
-                Some(Udp::Passes) => roll_call.reached_by_udp.push(name),
-                Some(Udp::Blocked) => roll_call.udp_blocked.push(name),
+                Some(Udp::Passes) => listing.reached_by_udp.push(name),
+                Some(Udp::Blocked) => listing.udp_blocked.push(name),
                 Some(Udp::Unknown) | None => {}
             }
         }
     }
-    roll_call
+    listing
 }
 
 /// Requests the state of the local member, and of a remote member that is missing from its list.

@@ -131,7 +131,7 @@ fn require_running_tunnel<'a>(
     facts: &'a Facts,
     seen: &Observations,
 ) -> Result<&'a Daemon, Objection> {
-    if let Some(reason) = seen.alertmanager.not_entered {
+    if let Some(reason) = seen.alertmanager.netns_error {
         return Err(unknown(reason));
     }
     match (&facts.daemon, &seen.host.table) {

@@ -97,8 +97,7 @@ fn gossip_problem(
             failing.insert(probe.peer.label().to_owned());
         }
     }
-    failing
-        .extend(seen.gossip.roll_call.iter().flat_map(|roll_call| roll_call.udp_blocked.clone()));
+    failing.extend(seen.gossip.listing.iter().flat_map(|listing| listing.udp_blocked.clone()));
 
     let alertmanager = &seen.alertmanager;
     if alertmanager.strict.covers_member() && !local.has_tls {
@@ -159,7 +158,7 @@ mod tests {
         let fails = "2 of 2; gossip with machine2 fails, so alerts can page twice";
         assert_eq!(listing(&BOTH, Scene::cut_tunnel), fails);
         assert_eq!(
-            listing(&BOTH, |scene| scene.roll_call().udp_blocked.push("machine2".into())),
+            listing(&BOTH, |scene| scene.listing().udp_blocked.push("machine2".into())),
             fails
         );
         assert_eq!(

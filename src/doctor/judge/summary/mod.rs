@@ -52,7 +52,7 @@ struct Local<'a> {
 impl<'a> Local<'a> {
     /// Finds the local Alertmanager, or returns the reason why it was not found.
     fn find(facts: &Facts, seen: &'a Observations) -> Result<Self, &'static str> {
-        let Alertmanager { member, elsewhere, not_entered, .. } = &seen.alertmanager;
+        let Alertmanager { member, elsewhere, netns_error, .. } = &seen.alertmanager;
         let unreadable = "Alertmanager's member list cannot be read";
         match (elsewhere, member) {
             (Some(found), _) => Ok(Self {
@@ -71,7 +71,7 @@ impl<'a> Local<'a> {
                 has_tls: member.has_tls(),
                 listed: member.listed.as_ref().ok_or(unreadable),
             }),
-            _ => Err(not_entered.unwrap_or(match facts.status() {
+            _ => Err(netns_error.unwrap_or(match facts.status() {
                 _ if seen.host.is_unprivileged => "run this as root",
                 None => "hushwire is not running, and no Alertmanager was found",
                 Some(_) => "no Alertmanager is on the overlay",
