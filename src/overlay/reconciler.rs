@@ -141,8 +141,8 @@ impl Reconciler {
     /// ignored, because leftover rules have no effect without the interface.
     pub fn remove_rules(&self) {
         let interface = Some(self.overlay.interface.as_str());
-        let _ = self.in_its_namespace(|| policy_rules::remove(&Netlink::route()?, interface));
-        let _ = self.in_its_namespace(|| ipsec::remove(&self.overlay.interface));
+        let _ = self.in_interface_namespace(|| policy_rules::remove(&Netlink::route()?, interface));
+        let _ = self.in_interface_namespace(|| ipsec::remove(&self.overlay.interface));
     }
 
     /// Returns the parts that another program had changed before the last [`Reconciler::apply`].
@@ -322,7 +322,7 @@ impl Reconciler {
         self.remove_rules();
         let delete = || with_interface(self.tun.as_ref(), |interface| interface.delete());
         // Ignore errors: usually the interface has already been deleted.
-        let _ = self.in_its_namespace(delete);
+        let _ = self.in_interface_namespace(delete);
         self.is_new_tun |= self.tun.take().is_some();
     }
 
@@ -336,19 +336,22 @@ impl Reconciler {
     pub fn misrouted(&self) -> Vec<(IpAddr, String)> {
         let peer_addresses =
             self.overlay.routes.iter().filter(|route| is_single(route)).map(IpNet::addr);
-        self.in_its_namespace(|| foreign::misrouted(peer_addresses, &self.overlay.interface))
+        self.in_interface_namespace(|| foreign::misrouted(peer_addresses, &self.overlay.interface))
             .unwrap_or_default()
     }
 
     /// Returns the declared addresses that the interface does not have, because IPv6 is disabled.
     pub fn missing_addresses(&self) -> Vec<IpNet> {
-        let present = self.in_its_namespace(|| present_addresses(self.tun.as_ref()));
+        let present = self.in_interface_namespace(|| present_addresses(self.tun.as_ref()));
         let Some(present) = present else { return Vec::new() };
         self.overlay.addresses.iter().filter(|own| !present.contains(own)).copied().collect()
     }
 
     /// Runs `work` in the namespace of the interface, if there is one.
-    pub(crate) fn in_its_namespace<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
+    pub(crate) fn in_interface_namespace<T: Send>(
+        &self,
+        work: impl FnOnce() -> T + Send,
+    ) -> Option<T> {
         let there = Namespace::from(self.tun.as_ref()?.namespace().ok()?);
         // Entering a namespace needs a capability, even if it is our own.
         match Namespace::open(Path::new(namespace::OWN)) {

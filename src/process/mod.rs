@@ -9,9 +9,9 @@
 mod bare;
 mod channel;
 mod clock;
+mod debounce;
 pub(crate) mod drift;
 mod error;
-mod lasting;
 mod notifications;
 mod orphaned_netns;
 pub(crate) mod parent;

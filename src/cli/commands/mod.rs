@@ -257,7 +257,7 @@ fn unreachable_failure(error: ClientError, running: &Running, deployment: &Deplo
 
     let error = error.with_start(|| start_command(running.file.path()));
     let note = match &error {
-        ClientError::NotRunning { start, .. } => unit::without_systemd(start),
+        ClientError::NotRunning { start, .. } => unit::no_systemd_hint(start),
         _ => "",
     };
     Failure::failed(format_args!("{error}{note}"))

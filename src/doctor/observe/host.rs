@@ -41,7 +41,7 @@ pub(super) fn stopped(facts: &Facts, error: &ClientError) -> Host {
         disabled_unit: unit.filter(Unit::stays_down_at_boot).map(|unit| unit.name),
         tun_error: tun_error.filter(is_evidence).map(|error| error.to_string()),
         systemd_hint: match error {
-            ClientError::NotRunning { start, .. } => unit::without_systemd(start),
+            ClientError::NotRunning { start, .. } => unit::no_systemd_hint(start),
             _ => "",
         },
         ..Host::default()

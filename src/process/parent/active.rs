@@ -309,8 +309,8 @@ impl Active {
 
         let reconciler = self.overlay.reconciler();
         let is_elsewhere = *reconciler.place() != NetnsTarget::Own;
-        let there =
-            is_elsewhere.then(|| reconciler.in_its_namespace(|| list_sockets(port)).flatten());
+        let there = is_elsewhere
+            .then(|| reconciler.in_interface_namespace(|| list_sockets(port)).flatten());
         let here = list_sockets(port);
         self.lacks_socket_list = here.is_none();
 
@@ -349,7 +349,7 @@ impl Active {
         let listeners = observed.in_interface_netns().accepting(member);
         if self.member.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
             self.send(&ToWorker::AlertmanagerStarted(Duration::ZERO));
-            self.overlay.reconciler().in_its_namespace(|| JoinSignal::Watching.send(member));
+            self.overlay.reconciler().in_interface_namespace(|| JoinSignal::Watching.send(member));
         }
     }
 

@@ -67,7 +67,7 @@ impl ExitWatch {
         if listeners != self.listeners {
             self.is_leave_disabled = match reconciler.place() {
                 NetnsTarget::Own => leave_opt_out::is_turned_off(address),
-                _ => reconciler.in_its_namespace(|| leave_opt_out::is_turned_off(address))?,
+                _ => reconciler.in_interface_namespace(|| leave_opt_out::is_turned_off(address))?,
             };
             self.listeners = listeners;
             self.is_worker_informed = false;

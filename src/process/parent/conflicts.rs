@@ -13,7 +13,7 @@ use super::declared::foreign_addresses;
 use super::managed_overlay::ManagedOverlay;
 use crate::config::model::Config;
 use crate::health::warning::Warning;
-use crate::process::lasting::Debounce;
+use crate::process::debounce::Debounce;
 
 /// Limits for the warnings and the misrouted addresses, which must fit into one message to the
 /// worker.

@@ -25,7 +25,7 @@ impl ContainerEvents {
     /// was selected by a process that is still running.
     pub(super) fn subscribe(reconciler: &Reconciler, gossip_port: u16) -> Option<Self> {
         let process = running_owner(reconciler)?;
-        let (routes, tables, closed_ports) = reconciler.in_its_namespace(|| {
+        let (routes, tables, closed_ports) = reconciler.in_interface_namespace(|| {
             (
                 ChangeMonitor::subscribe(),
                 netlink::changed_tables(),

@@ -14,9 +14,9 @@ use super::service::Service;
 use crate::container::driver::Endpoint;
 use crate::overlay::{self, Confined, NetnsTarget, Overlay, Reconciler, State};
 use crate::process::channel::ToWorker;
+use crate::process::debounce::Debounce;
 use crate::process::error::Error;
 use crate::process::join;
-use crate::process::lasting::Debounce;
 use crate::sys::tun::Tun;
 
 /// An overlay to put into service.

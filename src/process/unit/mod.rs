@@ -38,7 +38,7 @@ pub(crate) fn is_installed() -> bool {
 
 /// Returns a sentence to append to a hint that suggests the command `start`. It is empty, unless
 /// `start` is a `systemctl` command and systemd is not running.
-pub(crate) fn without_systemd(start: &str) -> &'static str {
+pub(crate) fn no_systemd_hint(start: &str) -> &'static str {
     match start.starts_with("systemctl ") && !is_booted() {
         true => ". systemd is not running here; without it, run `hushwire up`",
         false => "",

@@ -26,7 +26,7 @@ use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
 use crate::process::clock::{Clock, unix_time};
-use crate::process::lasting::Debounce;
+use crate::process::debounce::Debounce;
 use crate::text;
 use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 

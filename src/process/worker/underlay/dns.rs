@@ -23,7 +23,7 @@ use tracing::{debug, info, warn};
 use crate::config::model::Config;
 use crate::config::{self, Host, PeerEndpoint, Protocol};
 use crate::process::channel::{FromWorker, HostNameIndex, Link};
-use crate::process::lasting::Debounce;
+use crate::process::debounce::Debounce;
 use crate::process::resolver;
 use crate::tunnel::{Candidate, Failing, Origin, PublicKey};
 
