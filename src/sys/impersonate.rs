@@ -34,10 +34,10 @@ pub(crate) struct Ids {
 impl Ids {
     pub(crate) fn new(uid: u32, gid: u32, groups: &[u32]) -> Self {
         let groups = Some(groups.iter().copied().map(Gid::from_raw).collect());
-        Self { groups, ..Self::with_present_groups(uid, gid) }
+        Self { groups, ..Self::with_current_groups(uid, gid) }
     }
 
-    pub(crate) fn with_present_groups(uid: u32, gid: u32) -> Self {
+    pub(crate) fn with_current_groups(uid: u32, gid: u32) -> Self {
         Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups: None }
     }
 
@@ -104,13 +104,13 @@ impl Ids {
 
 /// The mount namespace, working directory and ids that a child takes over from another process.
 /// Only root can change the namespace and the ids.
-pub(crate) struct Surroundings {
+pub(crate) struct ProcessContext {
     pub(crate) mount_namespace: Option<File>,
     pub(crate) directory: File,
     pub(crate) ids: Option<Ids>,
 }
 
-impl Surroundings {
+impl ProcessContext {
     pub(crate) fn apply_to(self, command: &mut Command) {
         let Self { mount_namespace, directory, ids } = self;
         let enter = move || {

@@ -67,7 +67,7 @@ pub(crate) fn host_name() -> String {
 
 /// Makes the kernel kill a child process when the thread that spawned it exits or is killed.
 #[expect(unsafe_code, reason = "the block says why it is sound")]
-pub(crate) fn end_with_starter(command: &mut Command) -> &mut Command {
+pub(crate) fn kill_on_parent_exit(command: &mut Command) -> &mut Command {
     let request = || Ok(set_parent_process_death_signal(Some(Signal::KILL))?);
     // SAFETY: between fork and exec, the closure makes one system call and allocates nothing.
     unsafe { command.pre_exec(request) }

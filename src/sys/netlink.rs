@@ -396,12 +396,12 @@ impl From<ChangeMonitor> for OwnedFd {
 }
 
 /// Returns a socket that gets a message for each change of any firewall table.
-pub(crate) fn changed_tables() -> io::Result<OwnedFd> {
+pub(crate) fn subscribe_table_changes() -> io::Result<OwnedFd> {
     Ok(TableMonitor::subscribe()?.0.0)
 }
 
 /// Returns a socket that gets a message for each change of an IPsec policy.
-pub(crate) fn changed_ipsec_policies() -> io::Result<OwnedFd> {
+pub(crate) fn subscribe_ipsec_policy_changes() -> io::Result<OwnedFd> {
     const XFRMGRP_POLICY: u32 = 8;
     let netlink = Netlink::ipsec()?;
     rustix::net::bind(&netlink.0, &SocketAddrNetlink::new(0, XFRMGRP_POLICY))?;
@@ -410,7 +410,7 @@ pub(crate) fn changed_ipsec_policies() -> io::Result<OwnedFd> {
 
 /// Returns a netlink socket that gets a message whenever a UDP socket with this local port is
 /// closed, as `ss --events` does.
-pub(crate) fn closed_udp_sockets(port: u16) -> io::Result<OwnedFd> {
+pub(crate) fn subscribe_udp_socket_closes(port: u16) -> io::Result<OwnedFd> {
     use libc::{BPF_ABS, BPF_H, BPF_JEQ, BPF_JMP, BPF_K, BPF_LD, BPF_RET};
     /// `SKNLGRP_INET_UDP_DESTROY` and `SKNLGRP_INET6_UDP_DESTROY`, as a mask.
     const GROUPS: u32 = 1 << 1 | 1 << 3;

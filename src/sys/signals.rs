@@ -65,14 +65,14 @@ pub(crate) fn ignore_hangup_in(command: &mut Command) {
 /// Exits with the status of another process.
 pub(crate) fn exit_like(status: ExitStatus) -> ! {
     match status.signal().and_then(Signal::from_named_raw) {
-        Some(signal) => die_of(signal),
+        Some(signal) => exit_by_signal(signal),
         None => std::process::exit(status.code().unwrap_or(1)),
     }
 }
 
 /// Terminates this process by a signal. PID 1 in a container cannot kill itself, so it exits with
 /// 128 plus the signal's number, as a shell would report.
-pub(crate) fn die_of(signal: Signal) -> ! {
+pub(crate) fn exit_by_signal(signal: Signal) -> ! {
     let _ = mask(libc::SIG_UNBLOCK, &signal_set([signal]));
     let _ = rustix::process::kill_process(rustix::process::getpid(), signal);
     std::process::exit(128 + signal.as_raw())

@@ -126,7 +126,7 @@ impl Launcher {
             if let Some(signal) = signals.wait(WAIT_INTERVAL)
                 && STOP_SIGNALS.contains(&signal)
             {
-                signals::die_of(signal);
+                signals::exit_by_signal(signal);
             }
         }
     }

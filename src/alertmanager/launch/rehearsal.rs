@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crate::alertmanager::flags::{Flags, LISTEN, WEB_LISTEN};
 use crate::alertmanager::observe::discover::Process;
-use crate::sys::end_with_starter;
+use crate::sys::kill_on_parent_exit;
 use crate::sys::timed_stream::TimedStream;
 
 /// How many times to poll the copy. If it has not failed by then, a restart counts as safe.
@@ -81,7 +81,7 @@ fn start_copy(
     // Give the copy its own process group. Otherwise Ctrl-C would stop it, and its exit would look
     // like a failure to start.
     command.process_group(0);
-    Ok((end_with_starter(&mut command).spawn()?, web))
+    Ok((kill_on_parent_exit(&mut command).spawn()?, web))
 }
 
 /// Returns the copy's error if it exits by itself. Returns `None` if its status or log cannot be

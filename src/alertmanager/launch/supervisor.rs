@@ -16,7 +16,7 @@ use super::log::{log, warn};
 use super::rehearsal;
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::observe::discover::Process;
-use crate::sys::end_with_starter;
+use crate::sys::kill_on_parent_exit;
 use crate::sys::signals::{self, Blocked};
 
 /// The signals that stop Alertmanager, and the others that the parent handles.
@@ -47,7 +47,7 @@ pub(super) fn run(
     signals: &Blocked,
     is_ready: impl Fn() -> bool,
 ) -> io::Result<()> {
-    let child = end_with_starter(command).spawn()?;
+    let child = kill_on_parent_exit(command).spawn()?;
     let mut member = ChildMember { child, signals, is_stopping: false, failed_rehearsal: None };
 
     let mut needs_restart = true;

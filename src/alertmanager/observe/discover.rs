@@ -18,7 +18,7 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::alertmanager::command;
 use crate::alertmanager::flags::{Flags, is_listen_flag};
 use crate::alertmanager::launch_mode::LaunchMode;
-use crate::sys::impersonate::{Ids, Surroundings};
+use crate::sys::impersonate::{Ids, ProcessContext};
 use crate::sys::namespace::Namespace;
 use crate::sys::parallel;
 
@@ -166,12 +166,12 @@ impl Process {
         let ids = self.credentials().ok_or(io::ErrorKind::NotFound)?;
         let is_other_user = self.ids("Uid:").first() != Some(&rustix::process::geteuid().as_raw());
 
-        let surroundings = Surroundings {
+        let context = ProcessContext {
             mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
             directory: File::open(self.path("cwd"))?,
             ids: is_other_user.then_some(ids),
         };
-        surroundings.apply_to(&mut command);
+        context.apply_to(&mut command);
         Ok(command)
     }
 

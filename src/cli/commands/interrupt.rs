@@ -145,7 +145,7 @@ impl Write for Output<'_> {
 fn exit(outcome: &str, signal: Signal) -> ! {
     log(outcome);
     remark(outcome);
-    signals::die_of(signal)
+    signals::exit_by_signal(signal)
 }
 
 /// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`,

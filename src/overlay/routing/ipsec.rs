@@ -116,7 +116,7 @@ pub fn remove(interface: &str) -> io::Result<()> {
 /// Returns a socket that receives a notification for each policy change; `None` on a machine
 /// without IPsec.
 pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
-    is_xfrm_loaded().then(netlink::changed_ipsec_policies)
+    is_xfrm_loaded().then(netlink::subscribe_ipsec_policy_changes)
 }
 
 fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {

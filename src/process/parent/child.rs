@@ -16,7 +16,7 @@ use tracing::warn;
 use super::CHECK_INTERVAL;
 use super::loaded_config::LoadedConfig;
 use crate::process::channel::{FromWorker, Link, State, ToWorker};
-use crate::sys::{end_with_starter, readable, watchdog};
+use crate::sys::{kill_on_parent_exit, readable, watchdog};
 
 /// How long a worker may take to exit when hushwire stops. It normally needs a few milliseconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl Child {
 
         // Have the kernel kill the worker when the parent exits. A worker normally exits by itself
         // then, but a suspended worker would hold the control socket and block the next hushwire.
-        let process = end_with_starter(&mut command).spawn()?;
+        let process = kill_on_parent_exit(&mut command).spawn()?;
         let worker = Self { process, link, watchdog, silence: Silence::default(), published: None };
 
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);

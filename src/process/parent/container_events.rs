@@ -28,8 +28,8 @@ impl ContainerEvents {
         let (routes, tables, closed_ports) = reconciler.in_interface_namespace(|| {
             (
                 ChangeMonitor::subscribe(),
-                netlink::changed_tables(),
-                netlink::closed_udp_sockets(gossip_port),
+                netlink::subscribe_table_changes(),
+                netlink::subscribe_udp_socket_closes(gossip_port),
             )
         })?;
 

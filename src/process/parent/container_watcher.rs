@@ -17,7 +17,7 @@ use crate::config::netns::Container;
 use crate::container::engine::{self, Absent};
 use crate::overlay::NetnsTarget;
 use crate::process::channel::Link;
-use crate::sys::end_with_starter;
+use crate::sys::kill_on_parent_exit;
 use crate::sys::pidfd::PidFd;
 
 /// The delay before a failed helper is restarted.
@@ -124,7 +124,7 @@ impl Helper {
         // Only the parent talks to the service manager.
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
 
-        let process = end_with_starter(&mut command).spawn()?;
+        let process = kill_on_parent_exit(&mut command).spawn()?;
         Ok(Self { container: container.clone(), process, link, has_worked: false })
     }
 

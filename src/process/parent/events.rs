@@ -55,7 +55,7 @@ impl Events {
     ) -> bool {
         let port = config.gossip_port();
         if self.closed_ports.as_ref().is_none_or(|(watched, _)| *watched != port) {
-            let closed = netlink::closed_udp_sockets(port);
+            let closed = netlink::subscribe_udp_socket_closes(port);
             self.closed_ports = Some((port, Notifications::new("the gossip port", closed)));
         }
 

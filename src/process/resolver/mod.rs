@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::sys::end_with_starter;
+use crate::sys::kill_on_parent_exit;
 
 /// The time after which a lookup counts as hung. glibc waits up to 30 s for silent name servers,
 /// for each search domain, before it tries the next source of nsswitch.conf(5).
@@ -58,7 +58,7 @@ impl Question {
         }
         command.args(["--", name]);
         command.stdin(Stdio::null()).stdout(output).stderr(Stdio::null());
-        end_with_starter(&mut command).spawn().map(Self)
+        kill_on_parent_exit(&mut command).spawn().map(Self)
     }
 
     /// Returns true if the process has exited.
@@ -105,7 +105,7 @@ fn address(text: &str, port: u16) -> Option<SocketAddr> {
 pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
     let mut getent = Command::new("getent");
     getent.args(["ahosts", name]).stderr(Stdio::null());
-    match end_with_starter(&mut getent).status() {
+    match kill_on_parent_exit(&mut getent).status() {
         Ok(status) if status.success() => return Ok(true),
         Ok(status) if status.code() == Some(NOT_FOUND) => return Ok(false),
         // Fall back to our own lookup: `getent` may be missing, or lack `ahosts`, as with some C

@@ -59,7 +59,7 @@ fn ids_in_container(user: &User, root: &User) -> Ids {
     // Some user namespaces forbid any change of the groups. Keep the current groups then, which the
     // container's own user would have had too.
     if fs::read_to_string("/proc/self/setgroups").is_ok_and(|setting| setting.trim() == "deny") {
-        return Ids::with_present_groups(user.uid, user.gid);
+        return Ids::with_current_groups(user.uid, user.gid);
     }
 
     let present = getgroups().unwrap_or_default().into_iter().map(|gid| gid.as_raw());
