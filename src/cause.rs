@@ -346,7 +346,7 @@ causes! {
             forwards it elsewhere",
     }
     SpareUnreachable = "spare_unreachable", Located, "Nobody listens", CheckEndpoints {
-        message: "UDP {detail} answers with \"port unreachable\", so this endpoint cannot replace the other",
+        message: "UDP {detail} answers with \"port unreachable\", so this endpoint cannot take over in a failover",
         fix: "correct it, or the port that a router forwards",
     }
     TcpRefused = "tcp_refused", Located, "No answer", CheckEndpoints {

@@ -117,5 +117,5 @@ pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
     }
 
     // The text is short, so that a command fits on one line.
-    (!commands.is_empty()).then(|| format!("it has no secret: run {}", text::list(&commands)))
+    (!commands.is_empty()).then(|| format!("it holds no secrets: run {}", text::list(&commands)))
 }

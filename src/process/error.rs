@@ -10,8 +10,8 @@ use crate::deployment::{Advice, Deployment};
 use crate::overlay;
 use crate::sys::sandbox::SandboxError;
 
-const NO_RIGHT_TO_ENTER: &str = "another network namespace needs CAP_SYS_ADMIN, and that of a \
-    container CAP_SYS_PTRACE as well, which this hushwire does not have";
+const NO_RIGHT_TO_ENTER: &str = "another network namespace needs CAP_SYS_ADMIN, and a \
+    container's also needs CAP_SYS_PTRACE, which this hushwire does not have";
 const DROP_IN: &str = "`hushwire attach docker:NAME` gives them to the service, as does the drop-in \
     hushwire.service.d/container.conf";
 

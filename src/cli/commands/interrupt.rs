@@ -123,7 +123,7 @@ impl State {
         }
 
         self.received = Some(signal);
-        remark("interrupted: the change has begun, and is finished or undone first");
+        remark("interrupted: finishing or rolling back the change before exiting");
     }
 }
 

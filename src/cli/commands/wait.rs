@@ -350,10 +350,7 @@ fn ignored_netns_problem(status: &Status) -> Option<String> {
     let running = status.configuration.as_ref().filter(|running| !running.reload_successful)?;
     (status.interface.netns.is_none() && Netns::has_override_file(&running.path)).then(|| {
         let file = Netns::path_beside(&running.path);
-        format!(
-            "hushwire runs without {}, for which `hushwire doctor` has the reason",
-            file.display()
-        )
+        format!("hushwire runs without {}; `hushwire doctor` says why", file.display())
     })
 }
 

@@ -382,7 +382,7 @@ impl<'a> Docker<'a> {
             // We are root, so suggesting the drop-in that makes the service root would not help.
             // The socket belongs to another user, as with rootless Docker.
             ErrorKind::PermissionDenied if geteuid().is_root() => Absent::Denied(format!(
-                "hushwire has no permission to query {program} ({socket}: {error}); it can only use a socket of root. \
+                "hushwire has no permission to query {program} ({socket}: {error}); it can only use a socket that root owns. \
                  {ROOTLESS_ADVICE}"
             )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(

@@ -171,7 +171,7 @@ fn driver_fix(driver: &IdleDriver) -> String {
 
 fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Check {
     let message = format!("{unit}.service cannot use the socket {}: {reason}", path.display());
-    setup_failure(&message, format!("name a socket of root in [docker]. {ROOTLESS_ADVICE}"))
+    setup_failure(&message, format!("name a socket that root owns in [docker]. {ROOTLESS_ADVICE}"))
 }
 
 /// Returns a failure if the member is missing because hushwire puts the interface into the wrong

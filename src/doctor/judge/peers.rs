@@ -141,7 +141,7 @@ fn traffic_checks(probe: &PeerProbe, traffic: &Traffic) -> Vec<Check> {
             }
             Err(NoPings::Filtered) => "[filter] has no \"icmp\"",
             Err(NoPings::Denied) => {
-                "ping needs CAP_NET_RAW or net.ipv4.ping_group_range, of which a container has its own"
+                "ping needs CAP_NET_RAW or net.ipv4.ping_group_range, which a container sets for itself"
             }
             Err(NoPings::Failed(reason)) => reason,
         })];

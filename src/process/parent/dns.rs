@@ -59,7 +59,7 @@ impl Resolvers {
         let endpoint =
             active.config().peers.get(name.peer).and_then(|peer| peer.endpoints.get(name.endpoint));
         let Some(PeerEndpoint { host: Host::Name(name), .. }) = endpoint else {
-            return Err(io::Error::other("it has none"));
+            return Err(io::Error::other("its endpoint has no host name"));
         };
 
         let now = Instant::now();

@@ -110,8 +110,7 @@ const NETNS_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN.union(Capabil
 
 /// The response to Docker if systemd holds the driver's socket, but hushwire does not run as the
 /// driver.
-const NO_DRIVER: &str =
-    "it is not Docker's network driver: hushwire.service.d/docker-plugin.conf makes it one";
+const NO_DRIVER: &str = "it does not run as Docker's network driver; hushwire.service.d/docker-plugin.conf enables that";
 
 /// Options from the command line and the environment.
 #[derive(Clone, Debug)]
@@ -448,7 +447,7 @@ impl Parent {
     fn report_stall(&mut self) {
         let path = self.outage_log.path().display();
         let reason = format!(
-            "{RELOAD_DELAYED}: the disk of {path} does not respond; it follows once the disk does"
+            "{RELOAD_DELAYED}: the disk of {path} does not respond; the reload continues when it does"
         );
         warn!("{reason}");
         if let Some(active) = &mut self.active {

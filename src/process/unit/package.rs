@@ -94,7 +94,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
         let name = service.name();
         warn(&match mode {
             Mode::Alone => format!(
-                "{name} now starts alone, with its gossip port closed.\nFor its former cluster, restart it after \
+                "{name} now starts alone, with its gossip port closed.\nTo rejoin its former cluster, restart it after \
                  deleting\n  {}",
                 record::path(name).display()
             ),

@@ -45,7 +45,7 @@ pub(super) fn without_cluster(engine: &str, id: &str) -> String {
         (true, Ok(_)) => format!(
             "restarted the container {name}.\nIts Alertmanager now runs alone, with its gossip port closed.\n\
              The launcher's --wait delays its start, so check that its API answers.\n\
-             For its former cluster, recreate it without the launcher."
+             To rejoin its former cluster, recreate it without the launcher."
         ),
         (true, Err(_)) => format!(
             "the container {name} may still gossip, now in plaintext.\nRestart it with {owner}."
