@@ -208,6 +208,7 @@
     rustdoc::private_intra_doc_links,
     reason = "the documentation is for contributors, who build it with --document-private-items"
 )]
+#![cfg_attr(not(test), warn(clippy::disallowed_names, clippy::from_iter_instead_of_collect))]
 
 pub mod alertmanager;
 pub mod cause;
