@@ -71,7 +71,7 @@ struct Exchange {
     /// The member list of each member, in the order in which the members were given.
     results: Vec<Result<Alive, Error>>,
     /// The silences and notifications that members lack; `None` unless all have sent their state.
-    lacking: Option<Vec<String>>,
+    missing_entries: Option<Vec<String>>,
 }
 
 /// The state of the checks, across polls.
@@ -110,7 +110,7 @@ impl Convergence {
     pub(crate) fn poll(
         &mut self,
         status: &DaemonState,
-        left: Duration,
+        time_left: Duration,
     ) -> Result<Progress, String> {
         let (members, mut missing) = self.members(status);
         if members.is_empty() && missing.is_empty() {
@@ -129,11 +129,11 @@ impl Convergence {
         if !missing.is_empty() {
             self.replication = Replication::default();
         }
-        let timeout = left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
-        let Exchange { results, lacking } =
+        let timeout = time_left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let Exchange { results, missing_entries } =
             self.exchange(&members, label.as_deref().unwrap_or_default(), timeout, status.time);
-        let is_complete = lacking.is_some();
-        let is_cut_short = left < MAX_POLL_INTERVAL && results.iter().any(is_timeout);
+        let is_complete = missing_entries.is_some();
+        let is_cut_short = time_left < MAX_POLL_INTERVAL && results.iter().any(is_timeout);
 
         let mut lists = Vec::new();
         for (member, result) in members.iter().zip(&results) {
@@ -145,7 +145,7 @@ impl Convergence {
         missing.extend(self.strays(&lists, observed));
 
         let mut differences = connectivity::list_differences(&lists);
-        differences.extend(lacking.into_iter().flatten());
+        differences.extend(missing_entries.into_iter().flatten());
         // Group the lines by member. Each line begins with its member's name.
         differences.sort_by_key(|line| line.split([' ', '\'']).next().map(str::to_owned));
         missing.extend(differences);
@@ -158,8 +158,9 @@ impl Convergence {
         let pending = self.warmup.pending(status.time, &lists, local.as_ref(), timers);
         // If we are only waiting for timers, pause until the first one expires. An earlier poll
         // would find nothing new.
-        let idle = pending.iter().map(|wait| wait.left).min().filter(|_| missing.is_empty());
-        let pause = idle.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+        let next_expiry =
+            pending.iter().map(|wait| wait.time_left).min().filter(|_| missing.is_empty());
+        let pause = next_expiry.unwrap_or_default().clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
         missing.extend(pending.into_iter().map(|wait| wait.text));
 
         Ok(Progress {
@@ -182,11 +183,11 @@ impl Convergence {
         now: f64,
     ) -> Exchange {
         let mut results = Vec::new();
-        let lacking = self.replication.missing(members, now as i64, |visit| {
+        let missing_entries = self.replication.missing(members, now as i64, |visit| {
             results = memberlist::fetch_states(members, label, timeout, visit);
             results.iter().all(Result::is_ok)
         });
-        Exchange { results, lacking }
+        Exchange { results, missing_entries }
     }
 
     /// Returns the gossip address of the Alertmanager on this machine.

@@ -49,13 +49,13 @@ pub(super) struct PortProbe {
     own: IpAddr,
     label: String,
     /// How the local gossip port responds to a datagram. The peers probably have the same setup.
-    own_udp: Option<Response>,
+    own_udp_response: Option<Response>,
 }
 
 impl PortProbe {
     /// `own` is the gossip address of this machine, and `label` the cluster label.
     pub(super) fn new(own: SocketAddr, label: String) -> Self {
-        Self { own: own.ip(), own_udp: ping(own.ip(), own, &label).ok(), label }
+        Self { own: own.ip(), own_udp_response: ping(own.ip(), own, &label).ok(), label }
     }
 
     /// Probes one peer. `is_linux` is false if the peer's operating system is unknown.
@@ -75,7 +75,7 @@ impl PortProbe {
         };
 
         let is_member = || is_open && memberlist::ping(peer, &self.label, b"", TIMEOUT);
-        Ok(match (ping(self.own, peer, &self.label)?, self.own_udp) {
+        Ok(match (ping(self.own, peer, &self.label)?, self.own_udp_response) {
             (Response::Rejected, _) => rejected("UDP"),
             // A member listens on both TCP and UDP, unless it has TLS or is behind a proxy. Our own
             // member responds over UDP, so the peer's "closed" must come from a firewall.

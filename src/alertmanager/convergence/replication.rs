@@ -39,7 +39,7 @@ impl Replication {
         now: i64,
         mut pass: impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
-        let horizon = now + CLOCK_MARGIN;
+        let expiry_cutoff = now + CLOCK_MARGIN;
         // A failed pass drops the baseline: a member that was unreachable may return with other
         // entries.
         let mut baseline = self.baseline.take();
@@ -48,13 +48,14 @@ impl Replication {
         loop {
             let current = match baseline.take() {
                 Some(baseline) => baseline,
-                None => match Baseline::record(members.len(), first_key, horizon, &mut pass)? {
+                None => match Baseline::record(members.len(), first_key, expiry_cutoff, &mut pass)?
+                {
                     (_, Checksums::Equal) => return Some(Vec::new()),
                     (baseline, Checksums::Different) => baseline,
                 },
             };
 
-            let missing = current.compare(members, horizon, &mut pass)?;
+            let missing = current.compare(members, expiry_cutoff, &mut pass)?;
             if !missing.is_empty() {
                 self.baseline = Some(current);
                 return Some(missing);
@@ -69,10 +70,10 @@ impl Replication {
 /// The newest version of each entry in a range of keys.
 struct Baseline {
     keys: RangeInclusive<u64>,
-    entries: BTreeMap<u64, Newest>,
+    entries: BTreeMap<u64, NewestVersion>,
 }
 
-struct Newest {
+struct NewestVersion {
     updated: i64,
     expires: u32,
     /// The index of a member that has this version.
@@ -93,13 +94,13 @@ impl Baseline {
     fn record(
         members: usize,
         first_key: u64,
-        horizon: i64,
+        expiry_cutoff: i64,
         pass: &mut impl FnMut(Visit<'_>) -> bool,
     ) -> Option<(Self, Checksums)> {
         let empty = Self { keys: first_key..=u64::MAX, entries: BTreeMap::new() };
         let (baseline, sums) =
             fold(pass, (empty, vec![0_u64; members]), |(baseline, sums), member, entry| {
-                if entry.expires > horizon {
+                if entry.expires > expiry_cutoff {
                     let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(entry);
                     sums[member] = sums[member].wrapping_add(digest);
                     baseline.insert(member as u16, entry);
@@ -112,13 +113,13 @@ impl Baseline {
 
     fn insert(&mut self, holder: u16, Entry { kind, key, updated, expires }: Entry) {
         // Break ties by the member's index, so that the order of arrival does not matter.
-        let is_newer = |old: &Newest| (updated, holder) > (old.updated, old.holder);
+        let is_newer = |old: &NewestVersion| (updated, holder) > (old.updated, old.holder);
         if !self.keys.contains(&key) || !self.entries.get(&key).is_none_or(is_newer) {
             return;
         }
 
         let expires = expires.try_into().unwrap_or(u32::MAX);
-        self.entries.insert(key, Newest { updated, expires, holder, kind });
+        self.entries.insert(key, NewestVersion { updated, expires, holder, kind });
         if self.entries.len() > MAX_ENTRIES
             && let Some((evicted, _)) = self.entries.pop_last()
         {
@@ -129,26 +130,28 @@ impl Baseline {
     fn compare(
         &self,
         members: &[Member],
-        horizon: i64,
+        expiry_cutoff: i64,
         pass: &mut impl FnMut(Visit<'_>) -> bool,
     ) -> Option<Vec<String>> {
-        let is_unexpired = |newest: &&Newest| i64::from(newest.expires) > horizon;
+        let is_unexpired = |newest: &&NewestVersion| i64::from(newest.expires) > expiry_cutoff;
         let mut all = Counts::new();
         for newest in self.entries.values().filter(is_unexpired) {
             *all.entry((newest.kind, newest.holder)).or_default() += 1;
         }
 
-        let lacking = fold(pass, vec![all; members.len()], |lacking, member, entry| {
-            if let Some(newest) = self.entries.get(&entry.key).filter(is_unexpired)
-                && entry.updated >= newest.updated
-                && let Some(count) = lacking[member].get_mut(&(newest.kind, newest.holder))
-            {
-                *count = count.saturating_sub(1);
-            }
-        })?;
+        let missing_counts =
+            fold(pass, vec![all; members.len()], |missing_counts, member, entry| {
+                if let Some(newest) = self.entries.get(&entry.key).filter(is_unexpired)
+                    && entry.updated >= newest.updated
+                    && let Some(count) =
+                        missing_counts[member].get_mut(&(newest.kind, newest.holder))
+                {
+                    *count = count.saturating_sub(1);
+                }
+            })?;
 
         let mut missing = Vec::new();
-        for (member, counts) in members.iter().zip(&lacking) {
+        for (member, counts) in members.iter().zip(&missing_counts) {
             for kind in [Kind::Silence, Kind::Notification] {
                 missing.extend(describe(member, kind, counts, members));
             }
@@ -170,10 +173,15 @@ fn fold<T: Send>(
     state.into_inner().ok().filter(|_| is_complete)
 }
 
-fn describe(member: &Member, kind: Kind, lacking: &Counts, members: &[Member]) -> Option<String> {
+fn describe(
+    member: &Member,
+    kind: Kind,
+    missing_counts: &Counts,
+    members: &[Member],
+) -> Option<String> {
     let mut total = 0;
     let mut holders = Vec::new();
-    for (&(of_kind, holder), &count) in lacking {
+    for (&(of_kind, holder), &count) in missing_counts {
         if of_kind == kind && count > 0 {
             total += count;
             holders.push(members.get(usize::from(holder))?.name.as_str());

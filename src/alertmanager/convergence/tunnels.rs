@@ -23,7 +23,7 @@ use crate::sys::parallel;
 use crate::tunnel::Trouble;
 
 /// The time within which the daemon detects a firewall: three egress probes, 5 s apart.
-const WATCH_TIME: Duration = Duration::from_secs(16);
+const FIREWALL_DETECTION_TIME: Duration = Duration::from_secs(16);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the check, across polls.
@@ -35,8 +35,8 @@ pub(crate) struct TunnelCheck {
     /// The last verdict on each gossip address. Only blocked ones are probed again.
     verdicts: BTreeMap<SocketAddr, Verdict>,
     /// The time since which no poll has found a fault.
-    watched_since: Option<Instant>,
-    has_watched: bool,
+    fault_free_since: Option<Instant>,
+    has_awaited_daemon_probes: bool,
 }
 
 /// Another machine with which this one will gossip.
@@ -52,13 +52,17 @@ impl TunnelCheck {
 
     /// Returns the time that the check needs on top of the command's timeout.
     pub(crate) fn extra_time(&self) -> Duration {
-        if self.has_watched { WATCH_TIME + POLL_INTERVAL } else { Duration::ZERO }
+        if self.has_awaited_daemon_probes {
+            FIREWALL_DETECTION_TIME + POLL_INTERVAL
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Discards all results so far, because the tunnels or their configuration have changed.
     pub(crate) fn restart(&mut self) {
         self.verdicts.clear();
-        self.watched_since = None;
+        self.fault_free_since = None;
     }
 
     /// Checks the tunnels once. Must be called in the network namespace of the interface.
@@ -79,9 +83,9 @@ impl TunnelCheck {
         };
 
         // In a cluster of containers, a peer gets its interface only when its container starts.
-        let (absent, targets): (Vec<_>, Vec<_>) = targets(config, &cluster)
+        let (detached_targets, targets): (Vec<_>, Vec<_>) = targets(config, &cluster)
             .partition(|target| status.interface.netns.is_some() && is_detached(target.machine));
-        for Target { member: Member { name, .. }, .. } in absent {
+        for Target { member: Member { name, .. }, .. } in detached_targets {
             progress.unchecked.push(format!(
                 "the firewall of {name}, which has no overlay interface yet; run this there once \
                  its container runs"
@@ -101,7 +105,7 @@ impl TunnelCheck {
         if progress.missing.is_empty() {
             progress.missing = self.await_daemon_probes(&own, status, &targets, now);
         } else {
-            self.watched_since = None;
+            self.fault_free_since = None;
         }
         progress
     }
@@ -164,10 +168,10 @@ impl TunnelCheck {
             GossipPort::Closed | GossipPort::Open => {}
         }
 
-        self.has_watched = true;
-        let watched = now - *self.watched_since.get_or_insert(now);
-        if missing.is_empty() && watched < WATCH_TIME {
-            let left = (WATCH_TIME - watched).as_secs_f64().ceil();
+        self.has_awaited_daemon_probes = true;
+        let fault_free_time = now - *self.fault_free_since.get_or_insert(now);
+        if missing.is_empty() && fault_free_time < FIREWALL_DETECTION_TIME {
+            let left = (FIREWALL_DETECTION_TIME - fault_free_time).as_secs_f64().ceil();
             missing.push(format!("the firewall probes need another {left} s"));
         }
         missing

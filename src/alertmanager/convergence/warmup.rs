@@ -62,15 +62,15 @@ pub(super) struct Timers {
 pub(super) struct Pending {
     pub(super) text: String,
     /// The time until it is worth checking again.
-    pub(super) left: Duration,
+    pub(super) time_left: Duration,
 }
 
 impl Pending {
-    /// `state` completes "its Alertmanager …", and `left` is in seconds.
-    fn new(member: &Member, state: &str, left: f64) -> Self {
+    /// `state` completes "its Alertmanager …", and `time_left` is in seconds.
+    fn new(member: &Member, state: &str, time_left: f64) -> Self {
         Self {
             text: format!("{}'s Alertmanager {state}", member.name),
-            left: Duration::try_from_secs_f64(left).unwrap_or(Duration::MAX),
+            time_left: Duration::try_from_secs_f64(time_left).unwrap_or(Duration::MAX),
         }
     }
 }
@@ -88,21 +88,21 @@ struct Age {
     seconds: f64,
     /// False if the start time is unknown, so that the age counts from the first poll that saw the
     /// member.
-    is_known: bool,
+    is_start_known: bool,
 }
 
 /// The start times of the members, across polls. All times are Unix seconds.
 pub(super) struct Warmup {
     /// The time within which Prometheus resends each firing alert.
-    resend: Duration,
+    resend_interval: Duration,
     first_seen: HashMap<Instance, f64>,
     /// The last poll at which the local API was closed, and so could not receive alerts.
     api_closed_at: Option<f64>,
 }
 
 impl Warmup {
-    pub(super) fn new(resend: Duration) -> Self {
-        Self { resend, first_seen: HashMap::new(), api_closed_at: None }
+    pub(super) fn new(resend_interval: Duration) -> Self {
+        Self { resend_interval, first_seen: HashMap::new(), api_closed_at: None }
     }
 
     /// Returns the first unmet condition of each member that has responded.
@@ -125,14 +125,19 @@ impl Warmup {
         for (member, alive) in lists {
             let local = local.filter(|local| local.address == member.address);
             let age = self.age(now, member, alive, local);
-            pending.extend(self.first_unmet(member, age, local.map(|local| local.api), timers));
+            pending.extend(self.first_unmet_condition(
+                member,
+                age,
+                local.map(|local| local.api),
+                timers,
+            ));
         }
         pending
     }
 
     /// Returns the first condition that a member does not meet yet. `api` is given only for the
     /// local member.
-    fn first_unmet(
+    fn first_unmet_condition(
         &self,
         member: &Member,
         age: Age,
@@ -146,23 +151,24 @@ impl Warmup {
             return Some(Pending::new(member, "does not respond on its API yet", 0.0));
         }
 
-        let left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
-        let may_be_settling = api.map_or(age.is_known, |api| api != Api::Ready);
-        if left > 0.0 && may_be_settling {
-            let state = format!("may be settling for another {} s", left.ceil());
-            return Some(Pending::new(member, &state, left));
+        let time_left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
+        let may_be_settling = api.map_or(age.is_start_known, |api| api != Api::Ready);
+        if time_left > 0.0 && may_be_settling {
+            let state = format!("may be settling for another {} s", time_left.ceil());
+            return Some(Pending::new(member, &state, time_left));
         }
 
-        let left = timers.start_delay.as_secs_f64() + STARTUP_MARGIN - age.seconds;
-        if left > 0.0 && !timers.start_delay.is_zero() {
-            let state = format!("may not notify for another {} s ({START_DELAY})", left.ceil());
-            return Some(Pending::new(member, &state, left));
+        let time_left = timers.start_delay.as_secs_f64() + STARTUP_MARGIN - age.seconds;
+        if time_left > 0.0 && !timers.start_delay.is_zero() {
+            let state =
+                format!("may not notify for another {} s ({START_DELAY})", time_left.ceil());
+            return Some(Pending::new(member, &state, time_left));
         }
 
-        let left = self.resend.as_secs_f64() - age.seconds;
-        if left > 0.0 {
-            let state = format!("needs another {} s for Prometheus to resend", left.ceil());
-            return Some(Pending::new(member, &state, left));
+        let time_left = self.resend_interval.as_secs_f64() - age.seconds;
+        if time_left > 0.0 {
+            let state = format!("needs another {} s for Prometheus to resend", time_left.ceil());
+            return Some(Pending::new(member, &state, time_left));
         }
         None
     }
@@ -175,18 +181,19 @@ impl Warmup {
         let instance = Instance { address: member.address, name: name.cloned() };
         let first_seen = *self.first_seen.entry(instance).or_insert(now);
 
-        let by_name =
+        let start_from_name =
             name.and_then(|name| ulid_time(name)).filter(|start| *start < now + MAX_CLOCK_SKEW);
-        let by_process = local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
-        let known = by_name.or(by_process);
-        let mut start = known.map_or(first_seen, |start| start.min(first_seen));
+        let start_from_process =
+            local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
+        let known_start = start_from_name.or(start_from_process);
+        let mut start = known_start.map_or(first_seen, |start| start.min(first_seen));
 
         if local.is_some_and(|local| !local.api.is_closed())
             && let Some(closed_at) = self.api_closed_at
         {
             start = start.max(closed_at);
         }
-        Age { seconds: (now - start).max(0.0), is_known: known.is_some() }
+        Age { seconds: (now - start).max(0.0), is_start_known: known_start.is_some() }
     }
 }
 

@@ -14,13 +14,13 @@ use crate::health::cluster::{PeerReport, is_connecting};
 const MAX_REQUESTS: u32 = 3;
 /// How many seconds a witness's tunnel to a machine must be down before that machine counts as
 /// powered off, even if its member is still listed. A stall or a restart takes less time.
-const OFF_THRESHOLD: f64 = 10.0;
+const POWERED_OFF_THRESHOLD: f64 = 10.0;
 
 /// Remembers across polls which machines send reports, by their public keys.
 #[derive(Default)]
 pub(super) struct Reporters {
-    known: BTreeSet<String>,
-    unanswered: BTreeMap<String, u32>,
+    reporting_machines: BTreeSet<String>,
+    unanswered_requests: BTreeMap<String, u32>,
 }
 
 impl Reporters {
@@ -28,12 +28,12 @@ impl Reporters {
     /// may get it.
     pub(super) fn should_wait_for(&mut self, key: &str, has_reported: bool) -> bool {
         if has_reported {
-            self.known.insert(key.to_owned());
+            self.reporting_machines.insert(key.to_owned());
             return false;
         }
-        let requests = self.unanswered.entry(key.to_owned()).or_default();
+        let requests = self.unanswered_requests.entry(key.to_owned()).or_default();
         *requests += 1;
-        self.known.contains(key) || *requests < MAX_REQUESTS
+        self.reporting_machines.contains(key) || *requests < MAX_REQUESTS
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) fn liveness_evidence(
     match view {
         Some(view) if view.down_for.is_none() => Some("reaches it"),
         Some(view) if is_connecting(view.down_for, view.trouble) => Some("is connecting to it"),
-        Some(view) if view.down_for >= Some(OFF_THRESHOLD) => None,
+        Some(view) if view.down_for >= Some(POWERED_OFF_THRESHOLD) => None,
         _ => is_listed.then_some("still lists its member as alive"),
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct Machines {
     /// The members that can be queried, beginning with this machine's member.
     pub(super) reachable: Vec<Member>,
     /// For each machine without a member, what was observed there.
-    absent: Vec<String>,
+    absence_reasons: Vec<String>,
     /// The absent machines whose tunnel is down, and which have sent no report.
     silent_peers: Vec<SilentPeer>,
     reports: Cluster,
@@ -63,9 +63,9 @@ pub(super) struct MemberFacts {
     /// The members that have answered. The local member comes first, if it is among them.
     pub(super) responders: Vec<Responder>,
     /// The members whose gossip port has refused the connection.
-    pub(super) closed: Vec<Member>,
+    pub(super) closed_members: Vec<Member>,
     /// An error message for each remaining member.
-    pub(super) unusable: Vec<String>,
+    pub(super) query_errors: Vec<String>,
     /// The listed members that have answered a ping at the address that they advertise, but not on
     /// the overlay.
     pub(super) live_elsewhere: Alive,
@@ -81,7 +81,7 @@ pub(super) struct Judge {
     out_of_reach: Alive,
     /// The last poll's message about a running machine that this machine cannot reach. It fails the
     /// next poll too, because a live member can briefly be a suspect, and so appear to be gone.
-    last_cut_off_message: Option<String>,
+    last_unreachable_message: Option<String>,
 }
 
 impl Machines {
@@ -96,7 +96,7 @@ impl Judge {
             purpose,
             reporters: Reporters::default(),
             out_of_reach: Alive::new(),
-            last_cut_off_message: None,
+            last_unreachable_message: None,
         }
     }
 
@@ -126,16 +126,17 @@ impl Judge {
         config: &Config,
         status: &DaemonState,
     ) -> Result<Joined, Obstacle> {
-        let MemberFacts { responders, closed, unusable, live_elsewhere } = members;
+        let MemberFacts { responders, closed_members, query_errors, live_elsewhere } = members;
 
         // The local member must answer. Any other must answer too, or refuse the connection.
-        let own_closed = closed.iter().find(|member| *member == machines.own()).cloned();
-        if own_closed.is_some() || !unusable.is_empty() {
-            return Err(Obstacle::NoAnswer { own_closed, unusable });
+        let closed_local_member =
+            closed_members.iter().find(|member| *member == machines.own()).cloned();
+        if closed_local_member.is_some() || !query_errors.is_empty() {
+            return Err(Obstacle::NoAnswer { closed_local_member, query_errors });
         }
-        let mut absent = machines.absent.clone();
-        absent.extend(
-            closed
+        let mut absence_reasons = machines.absence_reasons.clone();
+        absence_reasons.extend(
+            closed_members
                 .iter()
                 .map(|member| format!("on {}, nothing listens on {}", member.name, member.address)),
         );
@@ -148,12 +149,19 @@ impl Judge {
             _ => splits(&responders),
         };
         if !out_of_reach.is_empty() || !splits.is_empty() {
-            let is_any_closed = !closed.is_empty();
-            return Err(Obstacle::NotOneCluster { out_of_reach, splits, absent, is_any_closed });
+            let is_any_closed = !closed_members.is_empty();
+            return Err(Obstacle::NotOneCluster {
+                out_of_reach,
+                splits,
+                absence_reasons,
+                is_any_closed,
+            });
         }
 
         // A machine that appears to be powered off may only be unreachable from here.
-        if let Some(message) = self.cut_off_problem(&machines, &responders, config, status) {
+        if let Some(message) =
+            self.find_unreachable_running_machine(&machines, &responders, config, status)
+        {
             return Err(Obstacle::CutOff(message));
         }
 
@@ -177,7 +185,7 @@ impl Judge {
         Ok(Joined {
             others: responders.iter().skip(1).map(|responder| responder.machine.clone()).collect(),
             outside: outside.map(|responder| responder.machine.clone()).collect(),
-            absent,
+            absent: absence_reasons,
         })
     }
 
@@ -190,7 +198,7 @@ impl Judge {
     }
 
     /// Describes an unreachable machine that a witness has seen running in this poll or the last.
-    fn cut_off_problem(
+    fn find_unreachable_running_machine(
         &mut self,
         machines: &Machines,
         responders: &[Responder],
@@ -200,20 +208,20 @@ impl Judge {
         let is_other = |machine: &&Machine| machine.public_key != status.interface.public_key;
         let witnesses: Vec<_> = machines.reports.machines.iter().filter(is_other).collect();
 
-        let earlier =
-            self.last_cut_off_message.take().filter(|_| !machines.silent_peers.is_empty());
-        self.last_cut_off_message = machines
+        let previous_message =
+            self.last_unreachable_message.take().filter(|_| !machines.silent_peers.is_empty());
+        self.last_unreachable_message = machines
             .silent_peers
             .iter()
-            .find_map(|peer| peer.cut_off_message(&witnesses, responders, config));
-        self.last_cut_off_message.clone().or(earlier)
+            .find_map(|peer| peer.unreachable_message(&witnesses, responders, config));
+        self.last_unreachable_message.clone().or(previous_message)
     }
 }
 
 impl SilentPeer {
     /// Returns a failure message if another machine, or its member, has evidence that this
     /// unreachable machine is running.
-    fn cut_off_message(
+    fn unreachable_message(
         &self,
         witnesses: &[&Machine],
         responders: &[Responder],
@@ -259,8 +267,8 @@ fn classify_machines(
     let report_of = |key: &str| reports.machines.iter().find(|machine| machine.public_key == key);
     let mut machines = Machines { reachable: vec![own], ..Machines::default() };
     let mut running: Vec<&Machine> = report_of(&status.interface.public_key).into_iter().collect();
-    let mut missing = Vec::new();
-    let mut awaited = Vec::new();
+    let mut tunnel_problems = Vec::new();
+    let mut awaited_reports = Vec::new();
 
     for peer in config.peers.iter().filter(|peer| peer.has_alertmanager) {
         let Some(ip) = config.address_of(peer) else { continue };
@@ -269,7 +277,7 @@ fn classify_machines(
         let is_same =
             |tunnel: &&PeerStatus| tunnel.public_key.parse().is_ok_and(|key| peer.has_key(&key));
         let Some(tunnel) = status.peers.iter().find(is_same) else {
-            missing.push(not_loaded(&name));
+            tunnel_problems.push(not_loaded(&name));
             continue;
         };
 
@@ -278,18 +286,18 @@ fn classify_machines(
         if report.is_some_and(|report| !report.attached) {
             // Count the member as absent: a machine has no interface while its container is
             // stopped.
-            machines.absent.push(format!("the overlay interface is not up on {name}"));
+            machines.absence_reasons.push(format!("the overlay interface is not up on {name}"));
         } else if tunnel.up {
             if reporters.should_wait_for(&tunnel.public_key, report.is_some()) {
-                awaited.push(not_reported(&name));
+                awaited_reports.push(not_reported(&name));
             }
             machines.reachable.push(Member { name, address });
             running.extend(machine);
         } else if report.is_some() || tunnel.is_connecting(status.time) {
-            missing.push(format!("{name} is {}", status.describe(tunnel)));
+            tunnel_problems.push(format!("{name} is {}", status.describe(tunnel)));
         } else {
             let state = format!("the tunnel to {name} is {}", status.describe(tunnel));
-            machines.absent.push(state.clone());
+            machines.absence_reasons.push(state.clone());
             let public_key = tunnel.public_key.clone();
             machines.silent_peers.push(SilentPeer {
                 member: Member { name, address },
@@ -300,13 +308,15 @@ fn classify_machines(
     }
 
     let pairs = connectivity::pairs(&running);
-    missing.extend(pairs.broken);
+    tunnel_problems.extend(pairs.broken);
     let needs_reports = !pairs.unknown.is_empty() || !machines.silent_peers.is_empty();
-    if needs_reports && !awaited.is_empty() {
-        missing.extend(machines.silent_peers.iter().map(|peer| peer.state.clone()).chain(awaited));
+    if needs_reports && !awaited_reports.is_empty() {
+        tunnel_problems.extend(
+            machines.silent_peers.iter().map(|peer| peer.state.clone()).chain(awaited_reports),
+        );
     }
-    match missing.is_empty() {
+    match tunnel_problems.is_empty() {
         true => Ok(Machines { reports, ..machines }),
-        false => Err(Obstacle::BrokenTunnels(missing)),
+        false => Err(Obstacle::BrokenTunnels(tunnel_problems)),
     }
 }

@@ -100,14 +100,14 @@ impl JoinCheck {
 
     /// Checks the cluster once. Must be called in the network namespace of the interface.
     ///
-    /// `left` is the time that the command has left.
+    /// `time_left` is the time that the command has left.
     pub(crate) fn poll(
         &mut self,
         config: &Config,
         status: &DaemonState,
-        left: Duration,
+        time_left: Duration,
     ) -> Result<Joined, NotJoined> {
-        self.check(config, status, left)
+        self.check(config, status, time_left)
             .map_err(|obstacle| obstacle.describe(config, &self.deployment))
     }
 
@@ -116,7 +116,7 @@ impl JoinCheck {
         &mut self,
         config: &Config,
         status: &DaemonState,
-        left: Duration,
+        time_left: Duration,
     ) -> Result<Joined, Obstacle> {
         let own = own_member(config).ok_or(Obstacle::NoMember)?;
         let observed = Observed::at(&[own.address.ip()], own.address.port());
@@ -125,7 +125,7 @@ impl JoinCheck {
 
         let label = self.label.clone().or_else(|| observed.label());
         let label = label.or_else(|| fetch_label(&status.interface.name));
-        let timeout = left.clamp(splits::EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let timeout = time_left.clamp(splits::EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
         let members = gather_members(&machines, &observed, label.as_deref(), timeout);
         self.judge.decide(machines, members, config, status)
     }
@@ -167,13 +167,13 @@ fn gather_members(
                 let machine = member.name.clone();
                 facts.responders.push(Responder { machine, identity, listed, suspects });
             }
-            Ok(_) => facts.unusable.push(splits::describe_unacknowledged(member)),
-            Err(error) if is_refusal(&error) => facts.closed.push(member.clone()),
-            Err(error) => facts.unusable.push(describe(member, &error, label, timeout)),
+            Ok(_) => facts.query_errors.push(splits::describe_unacknowledged(member)),
+            Err(error) if is_refusal(&error) => facts.closed_members.push(member.clone()),
+            Err(error) => facts.query_errors.push(describe(member, &error, label, timeout)),
         }
     }
     // Skip the pings, which can take seconds, if the check will fail before it needs them.
-    if !facts.unusable.is_empty() || facts.closed.contains(machines.own()) {
+    if !facts.query_errors.is_empty() || facts.closed_members.contains(machines.own()) {
         return facts;
     }
 

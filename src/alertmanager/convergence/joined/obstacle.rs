@@ -28,13 +28,13 @@ pub(super) enum Obstacle {
     /// Gossip cannot pass between two machines that run.
     BrokenTunnels(Vec<String>),
     /// The local gossip port is closed, or a member's response is missing or unusable.
-    NoAnswer { own_closed: Option<Member>, unusable: Vec<String> },
+    NoAnswer { closed_local_member: Option<Member>, query_errors: Vec<String> },
     NotOneCluster {
         /// The live members that do not answer on the overlay.
         out_of_reach: Vec<SocketAddr>,
         splits: Vec<String>,
         /// The machines without a member, which may explain the other two fields.
-        absent: Vec<String>,
+        absence_reasons: Vec<String>,
         /// True if an absent machine is running, but its gossip port is closed on the overlay.
         is_any_closed: bool,
     },
@@ -60,24 +60,24 @@ impl Obstacle {
             }
             Self::NoReports(cause) | Self::SharedPosition(cause) => vec![cause],
             Self::BrokenTunnels(causes) => [causes, vec![ASK_DOCTOR.to_owned()]].concat(),
-            Self::NoAnswer { own_closed, unusable } => {
-                let own = own_closed.map(|Member { name, address }| {
+            Self::NoAnswer { closed_local_member, query_errors } => {
+                let own = closed_local_member.map(|Member { name, address }| {
                     format!(
                         "{name}: nothing listens on {address}, so Alertmanager is stopped or listens \
                          elsewhere; run `hushwire doctor`"
                     )
                 });
-                own.into_iter().chain(unusable).collect()
+                own.into_iter().chain(query_errors).collect()
             }
-            Self::NotOneCluster { out_of_reach, splits, absent, is_any_closed } => {
+            Self::NotOneCluster { out_of_reach, splits, absence_reasons, is_any_closed } => {
                 let advice = if is_any_closed && !out_of_reach.is_empty() {
                     Some(format!("a member that listens on one address takes {}", quick_restart()))
                 } else {
-                    (!absent.is_empty()).then(|| ASK_DOCTOR.to_owned())
+                    (!absence_reasons.is_empty()).then(|| ASK_DOCTOR.to_owned())
                 };
-                let describe = |address| describe_out_of_reach(address, config, &absent);
+                let describe = |address| describe_out_of_reach(address, config, &absence_reasons);
                 let members: Vec<_> = out_of_reach.into_iter().map(describe).collect();
-                [members, splits, absent, advice.into_iter().collect()].concat()
+                [members, splits, absence_reasons, advice.into_iter().collect()].concat()
             }
             Self::CutOff(cause) => vec![cause, ASK_DOCTOR.to_owned()],
             Self::PortNotProbed { interface } => {
@@ -87,8 +87,12 @@ impl Obstacle {
     }
 }
 
-fn describe_out_of_reach(address: SocketAddr, config: &Config, absent: &[String]) -> String {
-    if absent.is_empty() {
+fn describe_out_of_reach(
+    address: SocketAddr,
+    config: &Config,
+    absence_reasons: &[String],
+) -> String {
+    if absence_reasons.is_empty() {
         let path = config.path.display();
         format!("the live member {address} is on no machine of {path}: add its machine, or stop it")
     } else if address.port() != config.gossip_port() {

@@ -164,16 +164,16 @@ pub(super) fn shared_position_problem(
 
 /// Returns true if one member lists another, directly or through the members that it lists.
 fn lists_transitively(from: &Responder, to: &Responder, all: &[Responder]) -> bool {
-    let mut known = BTreeSet::from([&from.identity]);
+    let mut reached_members = BTreeSet::from([&from.identity]);
     // One round per member is enough: each round adds a member until the set is complete.
     for _ in all {
         for member in all {
-            if known.contains(&member.identity) {
-                known.extend(&member.listed);
+            if reached_members.contains(&member.identity) {
+                reached_members.extend(&member.listed);
             }
         }
     }
-    known.contains(&to.identity)
+    reached_members.contains(&to.identity)
 }
 
 #[cfg(test)]

@@ -36,8 +36,8 @@ fn config() -> Config {
             "[[peer]]\nname = 'machine{n}'\npublic_key = '{key}'\nallowed_ips = ['10.99.0.{n}/32']\n"
         )
     };
-    let for_all = parser::parse_for_all(&[1, 2, 3].map(block).concat(), Path::new("a.toml"));
-    for_all.unwrap().for_addresses(&["10.99.0.1/32".parse().unwrap()])
+    let shared_config = parser::parse_for_all(&[1, 2, 3].map(block).concat(), Path::new("a.toml"));
+    shared_config.unwrap().for_addresses(&["10.99.0.1/32".parse().unwrap()])
 }
 
 fn member(number: u8) -> Member {
@@ -99,7 +99,7 @@ impl Scene {
 
     fn stop_third_member(&mut self) {
         self.answer(&[moved(1), moved(2)]);
-        self.members.closed.push(member(3));
+        self.members.closed_members.push(member(3));
     }
 
     /// Takes down the tunnel from here to machine3, while machine2 still reaches it.
@@ -219,11 +219,14 @@ fn each_situation_has_its_outcome() {
         ),
         // The members.
         (
-            |it| it.members.closed.push(member(1)),
+            |it| it.members.closed_members.push(member(1)),
             "not yet: machine1: nothing listens on 10.99.0.1:9094, so Alertmanager is stopped or \
              listens elsewhere; run `hushwire doctor`",
         ),
-        (|it| it.members.unusable.push("machine3 is frozen".into()), "not yet: machine3 is frozen"),
+        (
+            |it| it.members.query_errors.push("machine3 is frozen".into()),
+            "not yet: machine3 is frozen",
+        ),
         (
             |it| it.members.responders[0].listed = [moved(1)].into(),
             "not yet: machine1's Alertmanager runs alone",
