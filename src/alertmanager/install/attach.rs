@@ -73,22 +73,23 @@ pub(crate) fn apply(
     }
 
     let was_applied = is_applied(service, mode);
-    let before = record::read(name);
-    let running = record_of_running_flags(service, mode)?;
+    let previous_record = record::read(name);
+    let rollback_record = record_of_running_flags(service, mode)?;
     service.set_mode(mode).map_err(|error| write_error(name, mode, &error))?;
 
-    let restore_after = |error| match restore(service, before.as_deref()) {
+    let restore_after = |error| match restore(service, previous_record.as_deref()) {
         Ok(()) => io::Error::other(format!("{error}\nNothing was changed.")),
         Err(rollback_error) => rollback_failure(&error, &rollback_error),
     };
-    let wrapped = load_record(service, mode).map_err(restore_after)?;
+    let reloaded_service = load_record(service, mode).map_err(restore_after)?;
     if was_applied {
         return Ok(Applied::Unchanged);
     }
     if restart == Restart::No || !service.should_run() {
         return Ok(Applied::Pending);
     }
-    if let Some(error) = wrapped.restart_error(matches!(mode, Some(Mode::Overlay { .. }))) {
+    if let Some(error) = reloaded_service.restart_error(matches!(mode, Some(Mode::Overlay { .. })))
+    {
         let error = io::Error::other(format!("{name} runs, but would not start again: {error}"));
         return Err(restore_after(error));
     }
@@ -96,7 +97,7 @@ pub(crate) fn apply(
     let applied = restart_and_verify(service, mode, restart);
     applied
         .and_then(|applied| verify().map(|()| applied))
-        .map_err(|error| roll_back(service, running.as_deref(), &error))
+        .map_err(|error| roll_back(service, rollback_record.as_deref(), &error))
 }
 
 /// Loads a service, after waiting for any restart in progress. systemd continues a restart even if
@@ -148,37 +149,39 @@ pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
 ///
 /// That is normally the current record. But the next start may already differ from the running
 /// process, because of Debian's drop-in or an earlier `--no-restart`. A record is then built for
-/// the running mode, with the remaining settings from `wanted`, the new mode.
+/// the running mode, with the remaining settings from `new_mode`.
 fn record_of_running_flags(
     service: &Service,
-    wanted: Option<Mode<'_>>,
+    new_mode: Option<Mode<'_>>,
 ) -> io::Result<Option<String>> {
-    let current = record::read(service.name());
-    let recorded = record::launch_mode(service.name());
-    let Some(process) = service.alertmanager() else { return Ok(current) };
-    let running = process.launch_mode();
+    let current_record = record::read(service.name());
+    let recorded_mode = record::launch_mode(service.name());
+    let Some(process) = service.alertmanager() else { return Ok(current_record) };
+    let running_mode = process.launch_mode();
     let is_automatic = debian::is_automatic(service);
-    if running.is_some() && running == recorded {
-        return Ok(current);
+    if running_mode.is_some() && running_mode == recorded_mode {
+        return Ok(current_record);
     }
 
-    let migration = match running {
+    let migration = match running_mode {
         // Debian's drop-in has already moved this Alertmanager to the overlay.
-        None if is_automatic && process.flags().value(LISTEN).is_some() => return Ok(current),
+        None if is_automatic && process.flags().value(LISTEN).is_some() => {
+            return Ok(current_record);
+        }
         None | Some(LaunchMode::Unchanged)
-            if recorded.is_some() || is_automatic && current.is_none() =>
+            if recorded_mode.is_some() || is_automatic && current_record.is_none() =>
         {
             return service.record_for(own_flags_mode(service));
         }
         Some(LaunchMode::Overlay) => None,
         Some(LaunchMode::Migrating(step)) => Some(step),
-        _ => return Ok(current),
+        _ => return Ok(current_record),
     };
-    match wanted {
-        Some(Mode::Overlay { config, adds_timers, published, .. }) if recorded.is_some() => {
+    match new_mode {
+        Some(Mode::Overlay { config, adds_timers, published, .. }) if recorded_mode.is_some() => {
             service.record_for(Some(Mode::Overlay { config, migration, adds_timers, published }))
         }
-        _ => Ok(current),
+        _ => Ok(current_record),
     }
 }
 

@@ -21,9 +21,12 @@ struct ParseError {
 }
 
 /// Removes the address flags from a file if its listen address is empty, or has the same host as
-/// the listen flag `own`. Returns the removed flags and the path of the backup, or `None` if
-/// nothing was removed.
-pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<String>, PathBuf)>> {
+/// `own_listen_flag`. Returns the removed flags and the path of the backup, or `None` if nothing
+/// was removed.
+pub(crate) fn remove_flags(
+    path: &Path,
+    own_listen_flag: &str,
+) -> io::Result<Option<(Vec<String>, PathBuf)>> {
     let path = path.canonicalize()?;
     let bytes = file::read(&path, file::MAX_LEN)?;
     if bytes.contains(&0) {
@@ -33,9 +36,10 @@ pub(crate) fn remove_flags(path: &Path, own: &str) -> io::Result<Option<(Vec<Str
     }
     let text = str::from_utf8(&bytes).map_err(|_| io::Error::other("it is not UTF-8"))?;
 
-    let (rest, removed) = without_flags(text, own).map_err(|ParseError { at, problem }| {
-        io::Error::other(format!("line {}: {problem}", text[..at].matches('\n').count() + 1))
-    })?;
+    let (rest, removed) =
+        without_flags(text, own_listen_flag).map_err(|ParseError { at, problem }| {
+            io::Error::other(format!("line {}: {problem}", text[..at].matches('\n').count() + 1))
+        })?;
     if removed.is_empty() {
         return Ok(None);
     }
@@ -64,9 +68,10 @@ pub(crate) fn backup_path(path: &Path) -> PathBuf {
 }
 
 /// Returns the text without the overlay's flags, and those flags.
-fn without_flags(text: &str, own: &str) -> Result<(String, Vec<String>), ParseError> {
+fn without_flags(text: &str, own_listen_flag: &str) -> Result<(String, Vec<String>), ParseError> {
     let (flags, spans) = find_flags(text)?;
-    let is_ours = |flag: &String| is_listen_flag(flag) && ["", host(own)].contains(&host(flag));
+    let is_ours =
+        |flag: &String| is_listen_flag(flag) && ["", host(own_listen_flag)].contains(&host(flag));
     // An Alertmanager that listens elsewhere has a cluster of its own.
     if !flags.iter().any(is_ours) {
         return Ok((text.to_owned(), Vec::new()));

@@ -17,7 +17,7 @@ use crate::cause::{Cause, Context};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The programs that hold the published ports of containers.
-const PUBLISHERS: [&str; 4] = ["docker-proxy", "dockerd", "conmon", "rootlessport"];
+const PORT_PUBLISHERS: [&str; 4] = ["docker-proxy", "dockerd", "conmon", "rootlessport"];
 
 /// A process with a socket that conflicts with the member's gossip address.
 pub(crate) struct PortHolder {
@@ -92,7 +92,7 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
 
 /// Returns true if a process is a proxy, or publishes a container's port.
 pub(crate) fn is_forwarder(process: Process) -> bool {
-    is_proxy(process) || PUBLISHERS.contains(&process.name().as_str())
+    is_proxy(process) || PORT_PUBLISHERS.contains(&process.name().as_str())
 }
 
 fn has_api_on(alertmanager: Process, port: u16) -> bool {

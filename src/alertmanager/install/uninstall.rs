@@ -39,9 +39,10 @@ impl Plan {
         let addresses = overlay_addresses();
         let services = Service::all();
 
-        let obeying = services.iter().filter(|service| service.obeys_record());
-        let covered: Vec<_> = obeying.filter_map(Service::process).collect();
-        for process in on_overlay(&addresses).filter(|process| !covered.contains(process)) {
+        let managed_services = services.iter().filter(|service| service.obeys_record());
+        let managed_processes: Vec<_> = managed_services.filter_map(Service::process).collect();
+        for process in on_overlay(&addresses).filter(|process| !managed_processes.contains(process))
+        {
             if launching_container(process).is_none() {
                 plan.obstacles.push(format!(
                     "process {} runs on the overlay: {}\nRestart it with {LISTEN}= instead, or with its former cluster.",
@@ -78,7 +79,7 @@ impl Plan {
     /// Adds a service's change to the plan, or the obstacles that prevent the change.
     fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
         let name = service.name();
-        let obeys = service.obeys_record();
+        let obeys_record = service.obeys_record();
 
         let mut is_dependent = false;
         for line in service.lines() {
@@ -92,7 +93,7 @@ impl Plan {
 
             if let Some(fix) = line_fix(&line.text, addresses) {
                 self.obstacles.push(format!("{line}\n{fix}"));
-            } else if depends && !obeys {
+            } else if depends && !obeys_record {
                 self.obstacles
                     .push(format!("{line}\nRun `hushwire detach {name}`, and follow its advice."));
             }
@@ -107,21 +108,23 @@ impl Plan {
             && (uses_drop_in
                 || service.files().iter().any(|file| edit::backup_path(file).exists()));
 
-        if record::is_attached(name) && obeys || is_dependent {
+        if record::is_attached(name) && obeys_record || is_dependent {
             self.services.push((service, Mode::Alone));
-        } else if has_lost_flags && !obeys {
+        } else if has_lost_flags && !obeys_record {
             self.obstacles
                 .push(format!("{name} would open its gossip port.\nRun `hushwire detach {name}`."));
         } else if has_lost_flags && record::read(name).is_none() {
             self.services.push((service, Mode::ClosedByDefault));
-        } else if obeys
+        } else if obeys_record
             && service.process().is_some_and(|process| is_on_overlay(&process, addresses))
         {
             // Alertmanager runs on the overlay, but the service's files do not show it. Either they
             // have changed since the start, or the flags come from a file that we do not scan.
-            let is_explained = has_lost_flags || service.address_flag().is_some();
-            self.services
-                .push((service, if is_explained { Mode::ClosedByDefault } else { Mode::Alone }));
+            let files_have_changed = has_lost_flags || service.address_flag().is_some();
+            self.services.push((
+                service,
+                if files_have_changed { Mode::ClosedByDefault } else { Mode::Alone },
+            ));
         }
     }
 
