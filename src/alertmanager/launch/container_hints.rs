@@ -12,7 +12,7 @@ use crate::deployment::{Deployment, platform};
 const DEFAULT_CONFIGS: [&str; 2] = ["alertmanager.yml", "/etc/prometheus/alertmanager.yml"];
 /// The default of `hushwire exec --wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(2);
-const ATTACH: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
+const ATTACH_ADVICE: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
     `hushwire doctor`. Without the package, use `hushwire run` in place of `hushwire exec`, or start your sidecar";
 
 /// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has
@@ -30,7 +30,9 @@ pub(super) fn missing_overlay(
     let directory = sources.published.last()?.parent()?;
     match sources.find() {
         Ok(membership) if membership.is_assigned() => None,
-        Ok(_) => Some(format!("hushwire has not put its interface into this container. {ATTACH}")),
+        Ok(_) => {
+            Some(format!("hushwire has not put its interface into this container. {ATTACH_ADVICE}"))
+        }
         // An uninstall also leaves the directory empty, so do not suggest a hushwire command.
         Err(_) if directory.exists() => Some(format!(
             "{} has no addresses. If you have uninstalled hushwire, {}. Otherwise, start hushwire on the host \

@@ -71,13 +71,16 @@ impl Launcher {
             // Read this before `check`. In the other order, if the overlay came up between the two
             // calls, Alertmanager would start without it and never be restarted.
             let had_overlay = self.has_overlay();
-            let checked = self.check();
+            let checked_membership = self.check();
 
-            match self.refusal(&checked).or_else(|| self.refusal_at_start(&checked)) {
-                Some(refusal) if refusal.instead.is_none() => {
+            match self
+                .refusal(&checked_membership)
+                .or_else(|| self.refusal_at_start(&checked_membership))
+            {
+                Some(refusal) if refusal.fallback_step.is_none() => {
                     self.start_unchanged(&refusal, had_overlay, &signals)?
                 }
-                refusal => self.start_rewritten(&checked, refusal.as_ref(), &signals)?,
+                refusal => self.start_rewritten(&checked_membership, refusal.as_ref(), &signals)?,
             }
         }
     }
@@ -121,7 +124,7 @@ impl Launcher {
             log(&format!("waiting up to {} s for the overlay ({reason})", timeout.as_secs_f64()));
         }
 
-        while !self.is_live() && started.elapsed() < timeout {
+        while !self.is_overlay_ready() && started.elapsed() < timeout {
             // A request to reload needs no action: Alertmanager has yet to read its configuration.
             if let Some(signal) = signals.wait(WAIT_INTERVAL)
                 && STOP_SIGNALS.contains(&signal)
@@ -154,26 +157,27 @@ impl Launcher {
     /// Starts Alertmanager on the overlay, at a step of a migration, or alone.
     fn start_rewritten(
         &self,
-        checked: &Result<Membership, String>,
+        checked_membership: &Result<Membership, String>,
         refusal: Option<&Refusal>,
         signals: &Blocked,
     ) -> io::Result<()> {
-        let membership = checked.as_ref().ok();
-        let is_live = membership.is_some_and(Membership::is_assigned);
-        let stays_as_parent = !is_live && self.can_restart();
-        let step = refusal.and_then(|refusal| refusal.instead).or(self.migration);
+        let membership = checked_membership.as_ref().ok();
+        let is_overlay_ready = membership.is_some_and(Membership::is_assigned);
+        let stays_as_parent = !is_overlay_ready && self.can_restart();
+        let step = refusal.and_then(|refusal| refusal.fallback_step).or(self.migration);
 
         let mut command = self.command(stays_as_parent, signals);
         self.report_refusal(&mut command, refusal);
-        self.prepare(&mut command, checked, step);
+        self.prepare(&mut command, checked_membership, step);
 
-        let _no_leave = membership.and_then(|membership| self.turn_leave_off(membership));
+        let _leave_opt_out_socket =
+            membership.and_then(|membership| self.turn_leave_off(membership));
         // Tell the firewall table that the member is starting, so that it resets connections to
         // unreachable peers. `protects` rules out an older version's table, which would let the
         // signal's datagram through to the gossip port.
         if let Some(membership) = membership
-            && is_live
-            && self.survives_reset()
+            && is_overlay_ready
+            && self.survives_connection_reset()
             && overlay::protects([membership.own.ip()])
         {
             JoinSignal::Starting.send(membership.own);
@@ -182,7 +186,7 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, membership, signals, || self.is_live())
+        supervisor::run(&mut command, membership, signals, || self.is_overlay_ready())
     }
 
     /// Returns the arguments of the program. Without a membership, Alertmanager runs alone.
@@ -224,12 +228,13 @@ impl Launcher {
 
     /// Writes a refusal to the log, and to Alertmanager's environment for `doctor`.
     fn report_refusal(&self, command: &mut Command, refusal: Option<&Refusal>) {
-        let (Some(step), Some(Refusal { cause, fix, instead })) = (self.migration, refusal) else {
+        let (Some(step), Some(Refusal { cause, fix, fallback_step })) = (self.migration, refusal)
+        else {
             command.env_remove(REFUSAL_VARIABLE);
             return;
         };
 
-        let outcome = if instead.is_some() { "stays at step 1" } else { "has its old flags" };
+        let outcome = if fallback_step.is_some() { "stays at step 1" } else { "has its old flags" };
         let message =
             format!("Alertmanager {outcome} despite --migrate {}, because {cause}", step.name());
         let fix = format!("{fix}. Then restart Alertmanager");
@@ -257,7 +262,7 @@ impl Launcher {
     ///
     /// Only then may the firewall table reset its connections. The table goes by a timer alone, so
     /// if Alertmanager starts slowly, it also resets connections to healthy peers.
-    fn survives_reset(&self) -> bool {
+    fn survives_connection_reset(&self) -> bool {
         let Invocation { flags, wrapper, .. } = &self.invocation;
         self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
     }
@@ -308,7 +313,10 @@ impl Launcher {
         })?;
         // Without the interface, only the firewall keeps gossip off the default route.
         if !membership.is_assigned() && !overlay::protects(membership.addresses()) {
-            return Err(format!("{}, and no firewall table protects it", unassigned(&membership)));
+            return Err(format!(
+                "{}, and no firewall table protects it",
+                unassigned_message(&membership)
+            ));
         }
 
         membership
@@ -318,7 +326,7 @@ impl Launcher {
     }
 
     /// Returns true if Alertmanager can start on the overlay, and its interface exists.
-    fn is_live(&self) -> bool {
+    fn is_overlay_ready(&self) -> bool {
         self.check().is_ok_and(|membership| membership.is_assigned())
     }
 
@@ -346,10 +354,10 @@ impl Launcher {
     fn prepare(
         &self,
         command: &mut Command,
-        checked: &Result<Membership, String>,
+        checked_membership: &Result<Membership, String>,
         step: Option<Migration>,
     ) {
-        let (mode, summary) = match (checked, step) {
+        let (mode, summary) = match (checked_membership, step) {
             _ if self.why_not_add_flags().is_some() => (LaunchMode::Unchanged, String::new()),
             (Ok(_), None) => (LaunchMode::Overlay, "Alertmanager joins the overlay".to_owned()),
             (Ok(_), Some(step)) => (LaunchMode::Migrating(step), step.describe().to_owned()),
@@ -365,16 +373,16 @@ impl Launcher {
             }
         };
 
-        let membership = checked.as_ref().ok();
+        let membership = checked_membership.as_ref().ok();
         command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode.name());
 
-        let set = self.cluster_flags(membership, step);
-        let mut line = format!("{summary}: set {}", shell_line(&set));
+        let new_flags = self.cluster_flags(membership, step);
+        let mut line = format!("{summary}: set {}", shell_line(&new_flags));
         if let Some(wrapper) = &self.invocation.wrapper {
             let advice = Advice::FixWrapper.or(&self.deployment, wrapper.advice(&self.own_line));
             let outcome = match wrapper.why_not_add_flags() {
                 Some(reason) => format!("{reason}, so no flag was added"),
-                None => format!("it may not pass on {}", shell_line(&set)),
+                None => format!("it may not pass on {}", shell_line(&new_flags)),
             };
             line = format!(
                 "gossip may be in plaintext, because a wrapper starts Alertmanager: {outcome}. To be safe, {advice}"
@@ -384,10 +392,10 @@ impl Launcher {
             command.env_remove(ADVICE_VARIABLE);
         }
 
-        let mut removed = self.invocation.flags.addresses();
-        removed.retain(|flag| !set.contains(flag));
-        if !removed.is_empty() {
-            line += &format!("; removed {}", shell_line(&removed));
+        let mut removed_flags = self.invocation.flags.addresses();
+        removed_flags.retain(|flag| !new_flags.contains(flag));
+        if !removed_flags.is_empty() {
+            line += &format!("; removed {}", shell_line(&removed_flags));
         }
         let is_protected = mode == LaunchMode::Overlay && self.invocation.wrapper.is_none();
         if is_protected { log(&line) } else { warn(&line) }
@@ -395,10 +403,10 @@ impl Launcher {
 }
 
 fn require_assigned(membership: Membership) -> Result<Membership, String> {
-    if membership.is_assigned() { Ok(membership) } else { Err(unassigned(&membership)) }
+    if membership.is_assigned() { Ok(membership) } else { Err(unassigned_message(&membership)) }
 }
 
-fn unassigned(membership: &Membership) -> String {
+fn unassigned_message(membership: &Membership) -> String {
     format!("no interface has {}", membership.own.ip())
 }
 

@@ -22,12 +22,12 @@ pub(super) struct Refusal {
     pub(super) cause: String,
     pub(super) fix: String,
     /// The step to take instead; with `None`, Alertmanager keeps its old flags.
-    pub(super) instead: Option<Migration>,
+    pub(super) fallback_step: Option<Migration>,
 }
 
 impl Refusal {
     fn new(cause: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { cause: cause.into(), fix: fix.into(), instead: None }
+        Self { cause: cause.into(), fix: fix.into(), fallback_step: None }
     }
 
     fn without_overlay(reason: &str) -> Self {
@@ -124,7 +124,7 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
         ),
         fix: "finish step 1 on all machines; a container needs the overlay's network for it"
             .to_owned(),
-        instead: Some(Migration::Listen),
+        fallback_step: Some(Migration::Listen),
     })
 }
 

@@ -25,8 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The copy's `--storage.path`. This directory exists in every image and holds no snapshot, and not
 /// even root can create a file in it.
-const STORAGE: &str = "/proc/self/task";
-const FEATURES: &str = "--enable-feature";
+const STORAGE_PATH: &str = "/proc/self/task";
+const FEATURES_FLAG: &str = "--enable-feature";
 
 /// Returns Alertmanager's own error message if it would fail to start. `has_cluster` says whether
 /// to try it with clustering enabled.
@@ -45,8 +45,8 @@ pub(crate) fn start_error(
     };
 
     // A copy that cannot be spawned says nothing about Alertmanager's files.
-    let (mut copy, web) = start_copy(process, &flags, has_cluster).ok()?;
-    let error = wait_for_failure(&mut copy, web);
+    let (mut copy, api_address) = start_copy(process, &flags, has_cluster).ok()?;
+    let error = wait_for_failure(&mut copy, api_address);
     // Ignore errors: a copy that is not killed here is killed when this process exits.
     let _ = copy.kill().and_then(|()| copy.wait());
 
@@ -60,33 +60,33 @@ fn start_copy(
     flags: &Flags,
     has_cluster: bool,
 ) -> io::Result<(Child, SocketAddr)> {
-    let web = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let api_address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
 
-    let replaced = ["--storage.path", WEB_LISTEN, "--web.systemd-socket", FEATURES];
-    let mut changed = vec![
-        format!("--storage.path={STORAGE}"),
-        format!("{WEB_LISTEN}={web}"),
+    let replaced_flags = ["--storage.path", WEB_LISTEN, "--web.systemd-socket", FEATURES_FLAG];
+    let mut new_flags = vec![
+        format!("--storage.path={STORAGE_PATH}"),
+        format!("{WEB_LISTEN}={api_address}"),
         format!("{LISTEN}={}", if has_cluster { "127.0.0.1:0" } else { "" }),
     ];
     // Turn the event recorder off, because it reports each start to a file, a webhook or Kafka.
     // Keep the other features, because they affect whether the configuration is valid.
-    if let Some(features) = flags.value(FEATURES) {
+    if let Some(features) = flags.value(FEATURES_FLAG) {
         let kept: Vec<_> = features.split(',').filter(|name| *name != "event-recorder").collect();
-        changed.push(format!("{FEATURES}={}", kept.join(",")));
+        new_flags.push(format!("{FEATURES_FLAG}={}", kept.join(",")));
     }
 
     let mut command = process.duplicate()?;
-    command.args(flags.without(&replaced).with_addresses(&changed));
+    command.args(flags.without(&replaced_flags).with_addresses(&new_flags));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     // Give the copy its own process group. Otherwise Ctrl-C would stop it, and its exit would look
     // like a failure to start.
     command.process_group(0);
-    Ok((kill_on_parent_exit(&mut command).spawn()?, web))
+    Ok((kill_on_parent_exit(&mut command).spawn()?, api_address))
 }
 
 /// Returns the copy's error if it exits by itself. Returns `None` if its status or log cannot be
 /// read, because that does not show that a restart would fail.
-fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
+fn wait_for_failure(copy: &mut Child, api_address: SocketAddr) -> Option<String> {
     for _ in 0..MAX_POLLS {
         sleep(POLL_INTERVAL);
         if let Some(status) = copy.try_wait().ok()? {
@@ -94,12 +94,13 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
             copy.stderr.take()?.read_to_end(&mut log).ok()?;
             let log = String::from_utf8_lossy(&log);
 
-            // A sandbox may hide `/proc`, and with it `STORAGE`. That error affects only the copy.
+            // A sandbox may hide `/proc`, and with it `STORAGE_PATH`. That error affects only the
+            // copy.
             let lacks_storage = log.contains("create data directory");
             let was_killed = status.code().is_none();
             return (!lacks_storage && !was_killed).then(|| first_error(&log));
         }
-        if is_serving(web) {
+        if is_serving(api_address) {
             break;
         }
     }
@@ -108,8 +109,8 @@ fn wait_for_failure(copy: &mut Child, web: SocketAddr) -> Option<String> {
 
 /// Returns true if the HTTP server responds. Go's server answers `OPTIONS *` without calling
 /// Alertmanager's handlers, and sends a response even if it expects TLS.
-fn is_serving(web: SocketAddr) -> bool {
-    let response = TimedStream::tcp(web, RESPONSE_TIMEOUT).and_then(|mut stream| {
+fn is_serving(api_address: SocketAddr) -> bool {
+    let response = TimedStream::tcp(api_address, RESPONSE_TIMEOUT).and_then(|mut stream| {
         stream.write_all(b"OPTIONS * HTTP/1.0\r\n\r\n")?;
         stream.peek()
     });
@@ -117,8 +118,9 @@ fn is_serving(web: SocketAddr) -> bool {
 }
 
 fn first_error(log: &str) -> String {
-    // Skip the errors about `STORAGE`: the copy cannot write its snapshots there when it exits.
-    let lines: Vec<_> = log.lines().filter(|line| !line.contains(STORAGE)).collect();
+    // Skip the errors about `STORAGE_PATH`: the copy cannot write its snapshots there when it
+    // exits.
+    let lines: Vec<_> = log.lines().filter(|line| !line.contains(STORAGE_PATH)).collect();
     let line = lines
         .iter()
         .find(|line| line.to_lowercase().contains("error"))

@@ -33,17 +33,17 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often to check whether a wrapper's child has exited. We get no SIGCHLD for a grandchild.
-const EXIT_INTERVAL: Duration = Duration::from_millis(50);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs Alertmanager as a child, and exits with its status. Returns instead if Alertmanager was
 /// stopped for a restart.
 ///
-/// Alertmanager is stopped for the restart once `is_ready` returns true. `given` is the membership
-/// that its flags already contain, if any. If an interface gets that membership's address, no
-/// restart is needed.
+/// Alertmanager is stopped for the restart once `is_ready` returns true. `initial_membership` is
+/// the membership that Alertmanager's flags already contain, if any. If an interface gets that
+/// membership's address, no restart is needed.
 pub(super) fn run(
     command: &mut Command,
-    given: Option<&Membership>,
+    initial_membership: Option<&Membership>,
     signals: &Blocked,
     is_ready: impl Fn() -> bool,
 ) -> io::Result<()> {
@@ -57,7 +57,7 @@ pub(super) fn run(
             signals::exit_like(status);
         }
 
-        if member.is_stopping || given.is_some_and(Membership::is_assigned) {
+        if member.is_stopping || initial_membership.is_some_and(Membership::is_assigned) {
             needs_restart = false;
         }
         if needs_restart && member.is_rehearsal_due() && is_ready() && member.rehearse() {
@@ -150,6 +150,6 @@ fn stop_descendant(wrapper: Process) {
     // Ignore errors: Alertmanager may have exited already, and the wait below has a timeout.
     let _ = kill_process(pid, Signal::TERM);
     while process.is_running() && since.elapsed() < STOP_TIMEOUT {
-        sleep(EXIT_INTERVAL);
+        sleep(EXIT_POLL_INTERVAL);
     }
 }

@@ -20,23 +20,23 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// reconnect. After the timeout, Alertmanager still tries each `--cluster.peer` every 15 s.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Returns a flag for each timer that `given` does not set.
-pub(crate) fn missing(given: &Flags) -> Vec<String> {
+/// Returns a flag for each timer that `operator_flags` does not set.
+pub(crate) fn missing(operator_flags: &Flags) -> Vec<String> {
     // Keep the timeout at no more than half the interval. A probe must finish within its interval,
     // and needs the second half for indirect probes and the TCP fallback.
-    let interval = given.duration("--cluster.probe-interval");
-    let timeout = given.duration("--cluster.probe-timeout");
-    let timeout_within = interval.map_or(PROBE_TIMEOUT, |interval| PROBE_TIMEOUT.min(interval / 2));
-    let interval_around = PROBE_INTERVAL.max(timeout.unwrap_or_default().saturating_mul(2));
+    let interval = operator_flags.duration("--cluster.probe-interval");
+    let timeout = operator_flags.duration("--cluster.probe-timeout");
+    let probe_timeout = interval.map_or(PROBE_TIMEOUT, |interval| PROBE_TIMEOUT.min(interval / 2));
+    let probe_interval = PROBE_INTERVAL.max(timeout.unwrap_or_default().saturating_mul(2));
 
     let timers = [
-        ("--cluster.probe-interval", interval_around),
-        ("--cluster.probe-timeout", timeout_within),
+        ("--cluster.probe-interval", probe_interval),
+        ("--cluster.probe-timeout", probe_timeout),
         ("--cluster.pushpull-interval", PUSH_PULL_INTERVAL),
         ("--cluster.reconnect-interval", RECONNECT_INTERVAL),
         ("--cluster.reconnect-timeout", RECONNECT_TIMEOUT),
     ];
-    let unset = timers.into_iter().filter(|(name, _)| given.value(name).is_none());
+    let unset = timers.into_iter().filter(|(name, _)| operator_flags.value(name).is_none());
     unset.map(|(name, value)| flag(name, value)).collect()
 }
 
@@ -48,9 +48,10 @@ fn flag(name: &str, value: Duration) -> String {
 }
 
 /// Returns true unless the operator has set a longer reconnect interval than ours.
-pub(crate) fn reconnects_at_once(given: &Flags) -> bool {
+pub(crate) fn reconnects_at_once(operator_flags: &Flags) -> bool {
     let name = "--cluster.reconnect-interval";
-    given.value(name).is_none() || given.duration(name).is_some_and(|set| set <= RECONNECT_INTERVAL)
+    operator_flags.value(name).is_none()
+        || operator_flags.duration(name).is_some_and(|set| set <= RECONNECT_INTERVAL)
 }
 
 #[cfg(test)]
@@ -61,16 +62,17 @@ mod tests {
 
     #[test]
     fn probe_timer_fits_the_one_that_the_operator_has_set() {
-        for (given, added) in [
+        for (operator_flags, added) in [
             ("--cluster.probe-interval=1s", "--cluster.probe-timeout=500ms"),
             ("--cluster.probe-interval 1m", "--cluster.probe-timeout=2s"),
             ("--cluster.probe-timeout=100ms", "--cluster.probe-interval=6s"),
             ("--cluster.probe-timeout 8s", "--cluster.probe-interval=16s"),
         ] {
-            let flags = Flags::parse(&given.split(' ').map(OsString::from).collect::<Vec<_>>());
+            let flags =
+                Flags::parse(&operator_flags.split(' ').map(OsString::from).collect::<Vec<_>>());
             let mut probes = missing(&flags);
             probes.retain(|flag| flag.contains("probe"));
-            assert_eq!(probes, [added], "{given}");
+            assert_eq!(probes, [added], "{operator_flags}");
         }
     }
 }

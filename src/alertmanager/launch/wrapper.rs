@@ -31,7 +31,7 @@ const MAX_FILE_LEN: u64 = 16 << 20;
 const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
 /// The prefixes of our own log lines, after `hushwire: `. The search skips these lines: they quote
 /// flags, and a wrapper may read the log of its last start.
-const LOG_LINES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
+const LOG_LINE_PREFIXES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
 pub(crate) struct CommandEnvironment<'a> {
@@ -113,7 +113,7 @@ impl Wrapper {
         binary: Option<usize>,
         environment: &CommandEnvironment<'_>,
     ) -> Option<Self> {
-        let end = binary.or_else(|| command.iter().position(|word| is_for_alertmanager(word)));
+        let end = binary.or_else(|| command.iter().position(|word| is_alertmanager_argument(word)));
         let words = &command[..end.unwrap_or(command.len())];
         let hides_binary = binary.is_none();
         let mut wrapper =
@@ -144,7 +144,7 @@ impl Wrapper {
         }
 
         if wrapper.may_set_flags {
-            wrapper.read_included(&scripts, environment);
+            wrapper.read_included_sources(&scripts, environment);
         }
         (wrapper.may_set_flags || hides_binary).then_some(wrapper)
     }
@@ -229,7 +229,7 @@ impl Wrapper {
 
     /// Adds the values of the variables that the wrapper mentions, and the files that it sources or
     /// calls.
-    fn read_included(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
+    fn read_included_sources(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
         let mut files: BTreeSet<_> = scripts.iter().cloned().collect();
         let mut variables: Vec<_> = environment.variables.iter().collect();
@@ -249,7 +249,7 @@ impl Wrapper {
                 let value = value.to_string_lossy();
                 added.extend(value.split_whitespace().map(|word| Line::new(&place, word)));
             }
-            for path in line.included(directory, environment.search_path) {
+            for path in line.included_files(directory, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
                     // Scripts often skip a file that they cannot read, so an error here must not
                     // keep the launcher from adding its flags.
@@ -351,11 +351,11 @@ impl Line {
 
     /// Returns the text files that this line executes or reads. Each file name is also looked up in
     /// `directory`, because its path may contain a variable.
-    fn included(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
+    fn included_files(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
         // Ignore everything after `>`: an output file may hold the flags of the last start.
         let code = self.text.split('>').next().unwrap_or_default();
         let reads_files =
-            code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_reader);
+            code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_file_reader);
 
         let mut files = Vec::new();
         for token in tokens(code) {
@@ -414,12 +414,12 @@ fn refuses_flags(words: &[OsString]) -> bool {
 }
 
 /// Returns true for a command that reads or runs the files among its arguments.
-fn is_reader(command: &str) -> bool {
+fn is_file_reader(command: &str) -> bool {
     [".", "source", "cat"].contains(&command) || is_interpreter(Path::new(command))
 }
 
 /// Returns true for an `@file`, or a flag with a dot in its name.
-fn is_for_alertmanager(word: &OsStr) -> bool {
+fn is_alertmanager_argument(word: &OsStr) -> bool {
     let word = word.to_string_lossy();
     let name = flag::name(&word);
     word.starts_with('@') || name.starts_with("--") && name.contains('.')
@@ -462,7 +462,7 @@ fn read_lines(file: File, path: &Path) -> io::Result<Vec<Line>> {
 /// Returns true for a line of the launcher's log, even if a timestamp precedes it.
 fn is_our_log_line(line: &str) -> bool {
     let mut messages = line.split("hushwire: ").skip(1);
-    messages.any(|message| LOG_LINES.iter().any(|start| message.starts_with(start)))
+    messages.any(|message| LOG_LINE_PREFIXES.iter().any(|start| message.starts_with(start)))
 }
 
 /// Strips the comment from a line. If in doubt, as after a backslash or in a subshell, the rest of
