@@ -161,13 +161,15 @@ impl Process {
             .env_clear()
             .envs(variables.iter().filter_map(|variable| variable.to_str()?.split_once('=')));
 
-        let is_elsewhere =
+        let has_other_mount_namespace =
             fs::read_link(self.path("ns/mnt"))? != fs::read_link("/proc/self/ns/mnt")?;
         let ids = self.credentials().ok_or(io::ErrorKind::NotFound)?;
         let is_other_user = self.ids("Uid:").first() != Some(&rustix::process::geteuid().as_raw());
 
         let context = ProcessContext {
-            mount_namespace: is_elsewhere.then(|| File::open(self.path("ns/mnt"))).transpose()?,
+            mount_namespace: has_other_mount_namespace
+                .then(|| File::open(self.path("ns/mnt")))
+                .transpose()?,
             directory: File::open(self.path("cwd"))?,
             ids: is_other_user.then_some(ids),
         };
