@@ -33,7 +33,7 @@ pub(crate) struct PeersOutside {
     pub(crate) names: Vec<String>,
     /// The members that accepted a connection but could not be identified, so that we do not know
     /// whether they have moved.
-    pub(crate) silent: Vec<Member>,
+    pub(crate) unidentified: Vec<Member>,
 }
 
 /// Queries the members concurrently, from the network namespace of the calling thread.
@@ -68,7 +68,9 @@ pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
             Ok(Some((advertised, _))) if !config.is_in_overlay(advertised.ip()) => {
                 outside.names.push(peer.name)
             }
-            Ok(None) | Err(Error::Timeout(_) | Error::Truncated(_)) => outside.silent.push(peer),
+            Ok(None) | Err(Error::Timeout(_) | Error::Truncated(_)) => {
+                outside.unidentified.push(peer)
+            }
             _ => {}
         }
     }
@@ -82,8 +84,9 @@ pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Opti
     let mut candidates: Vec<_> = listed.iter().collect();
     candidates.sort_by_key(|(advertised, _)| *advertised != address);
 
-    let is_receiver = |(_, name): &&Identity| memberlist::ping(address, label, name, PING_TIMEOUT);
-    candidates.into_iter().find(is_receiver).cloned()
+    let acknowledges_ping =
+        |(_, name): &&Identity| memberlist::ping(address, label, name, PING_TIMEOUT);
+    candidates.into_iter().find(acknowledges_ping).cloned()
 }
 
 /// Returns the listed members that answer at the address that they advertise.

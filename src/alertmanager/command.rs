@@ -29,8 +29,9 @@ pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usi
 
     // Check the names of all candidates first, because searching for the help text reads a whole
     // file.
-    let named = candidates.iter().find(|(_, file)| has_name(file));
-    let (at, _) = named.or_else(|| candidates.iter().find(|(_, file)| has_help(file)))?;
+    let named_candidate = candidates.iter().find(|(_, file)| has_alertmanager_name(file));
+    let (at, _) =
+        named_candidate.or_else(|| candidates.iter().find(|(_, file)| has_help_text(file)))?;
     Some(*at)
 }
 
@@ -69,10 +70,10 @@ fn awaits_value(word: &str) -> bool {
 
 /// Returns true if a file is Alertmanager's binary.
 pub(super) fn is_binary(path: &Path) -> bool {
-    has_name(path) || has_help(path)
+    has_alertmanager_name(path) || has_help_text(path)
 }
 
-fn has_name(path: &Path) -> bool {
+fn has_alertmanager_name(path: &Path) -> bool {
     path.as_os_str().as_bytes().ends_with(b"alertmanager")
 }
 
@@ -106,7 +107,7 @@ pub(super) fn is_elf(path: &Path) -> bool {
 
 /// Returns true if a binary contains Alertmanager's help text. This recognizes a renamed
 /// Alertmanager, but not Grafana, which embeds Alertmanager's cluster code without its flags.
-fn has_help(path: &Path) -> bool {
+fn has_help_text(path: &Path) -> bool {
     contains(path, &HELP_TEXT.join(" "))
 }
 

@@ -47,7 +47,7 @@ pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
 
 /// The function that reports a decoder's failure. [`enable`] sets it; until then, no child process
 /// is used.
-static REPORT: OnceLock<fn(String)> = OnceLock::new();
+static FAILURE_REPORTER: OnceLock<fn(String)> = OnceLock::new();
 
 /// A part of a response that is streamed to the caller, so that memory use does not depend on the
 /// response's size.
@@ -63,7 +63,7 @@ pub(crate) struct Format<T> {
 
 /// An error of [`Format::decode`], in the form in which the child sends it to the command.
 #[derive(Serialize, Deserialize)]
-struct Rejection {
+struct DecodeError {
     is_malformed: bool,
     message: String,
 }
@@ -75,7 +75,7 @@ struct Rejection {
 /// `decode-in-sandbox` command, and decodes in its own process.
 pub(crate) fn enable(report: fn(String)) {
     // This fails only on a second call, when decoding in children is already enabled.
-    let _ = REPORT.set(report);
+    let _ = FAILURE_REPORTER.set(report);
 }
 
 impl<T: Serialize + DeserializeOwned> Format<T> {
@@ -85,7 +85,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
     /// `TimedOut` after the stream's deadline, `InvalidData` if the response is malformed, or
     /// [`FAILED`].
     pub(super) fn read(&self, stream: TimedStream, visit: Visit<'_>) -> io::Result<T> {
-        let Some(report) = REPORT.get() else {
+        let Some(report) = FAILURE_REPORTER.get() else {
             return (self.decode)(&mut BufReader::new(stream), visit);
         };
 
@@ -97,13 +97,16 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
             io::Error::new(FAILED, "the decoding process has failed")
         };
 
-        let (socket, left) = stream.into_socket()?;
-        let (_process, output) = match start(self.name, &socket, left) {
+        let (socket, time_left) = stream.into_socket()?;
+        let (_process, output) = match start(self.name, &socket, time_left) {
             // If the child cannot start and we have no privileges, decode in this process. A unit's
             // system call filter may forbid creating a sandbox, and a failed `ExecStartPost=` would
             // stop Alertmanager.
             Err(_) if !geteuid().is_root() && sandbox::capabilities().is_empty() => {
-                return (self.decode)(&mut BufReader::new(TimedStream::new(socket, left)), visit);
+                return (self.decode)(
+                    &mut BufReader::new(TimedStream::new(socket, time_left)),
+                    visit,
+                );
             }
             started => started.map_err(failed)?,
         };
@@ -134,7 +137,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         });
 
         out.write_all(&[RESULT])?;
-        serde_json::to_writer(&mut out, &result.map_err(Rejection::from))?;
+        serde_json::to_writer(&mut out, &result.map_err(DecodeError::from))?;
         out.flush()
     }
 }
@@ -150,8 +153,12 @@ impl Drop for Decoder {
 }
 
 /// Starts a decoder for a socket, and waits for [`READY`]. Returns the process and its output
-/// stream, whose timeout is set to `left`.
-fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder, TimedStream)> {
+/// stream, whose timeout is set to `time_left`.
+fn start(
+    format: &str,
+    socket: &OwnedFd,
+    time_left: Duration,
+) -> io::Result<(Decoder, TimedStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     let process = Command::new("/proc/self/exe")
         .arg0("hushwire")
@@ -175,7 +182,7 @@ fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder,
     }
 
     output.read_exact(&mut [0])?;
-    output.set_timeout(left);
+    output.set_timeout(time_left);
     Ok((process, output))
 }
 
@@ -183,7 +190,7 @@ fn start(format: &str, socket: &OwnedFd, left: Duration) -> io::Result<(Decoder,
 fn receive<T: DeserializeOwned>(
     mut output: impl Read,
     visit: Visit<'_>,
-) -> io::Result<Result<T, Rejection>> {
+) -> io::Result<Result<T, DecodeError>> {
     let mut tag = [0];
     let mut record = [[0; 8]; 4];
     loop {
@@ -201,14 +208,14 @@ fn receive<T: DeserializeOwned>(
     Ok(serde_json::from_slice(&json)?)
 }
 
-impl From<io::Error> for Rejection {
+impl From<io::Error> for DecodeError {
     fn from(error: io::Error) -> Self {
         Self { is_malformed: error.kind() == ErrorKind::InvalidData, message: error.to_string() }
     }
 }
 
-impl From<Rejection> for io::Error {
-    fn from(Rejection { is_malformed, message }: Rejection) -> Self {
+impl From<DecodeError> for io::Error {
+    fn from(DecodeError { is_malformed, message }: DecodeError) -> Self {
         let kind = if is_malformed { ErrorKind::InvalidData } else { ErrorKind::Other };
         // Remove control characters, because this untrusted message is shown in a terminal.
         let printable = message.chars().filter(|c| !c.is_control());
@@ -267,7 +274,7 @@ mod tests {
         assert!(receive::<usize>([RESULT].chain(&mut long), &mut |_| {}).is_err());
         assert_eq!(long.limit(), 8 << 20, "32 MiB are read");
 
-        let rejection = Rejection { is_malformed: true, message: "x".repeat(9999) };
+        let rejection = DecodeError { is_malformed: true, message: "x".repeat(9999) };
         assert_eq!(io::Error::from(rejection).to_string().len(), 500);
     }
 }

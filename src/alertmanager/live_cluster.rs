@@ -90,7 +90,7 @@ struct LocalMember {
     others: Vec<String>,
     /// True if this member advertises an address outside the overlay, and all other members have
     /// moved.
-    is_last: bool,
+    is_last_to_move: bool,
     exception: Option<Exception>,
     /// True if this member lists another member at a loopback address, which indicates a local
     /// proxy.
@@ -108,14 +108,15 @@ impl LiveCluster {
         flags.gossip_port()?;
         let Some(local) = LocalMember::of(process, config) else {
             // Alertmanager does not answer yet, so assume that its configured peers are alive.
-            let assumed = Self { exception: None, is_proxied: false, is_assumed: true };
-            return (!peer_flags_outside_overlay(&flags, config).is_empty()).then_some(assumed);
+            let inferred_cluster = Self { exception: None, is_proxied: false, is_assumed: true };
+            return (!peer_flags_outside_overlay(&flags, config).is_empty())
+                .then_some(inferred_cluster);
         };
 
-        let LocalMember { others, is_last, exception, is_proxied, is_cut_off, .. } = local;
+        let LocalMember { others, is_last_to_move, exception, is_proxied, is_cut_off, .. } = local;
         // An exception does not matter for the last member to move. It will join the others on the
         // overlay, wherever it listened before.
-        let is_live = !others.is_empty() || is_last && exception.is_none();
+        let is_live = !others.is_empty() || is_last_to_move && exception.is_none();
         (is_live && !is_cut_off).then_some(Self { exception, is_proxied, is_assumed: false })
     }
 }
@@ -182,7 +183,7 @@ pub(crate) fn is_cut_off(process: Process, config: &Config) -> bool {
 /// namespace.
 pub(crate) fn is_covered_by_strict(gossip: SocketAddr, config: &Config) -> bool {
     let installed = overlay::installed_strict(&config.interface.name).ok().flatten();
-    installed.is_some_and(|users| covers(&users, listener_uid(gossip), gossip, config))
+    installed.is_some_and(|users| strict_covers(&users, listener_uid(gossip), gossip, config))
 }
 
 /// Returns the uid of the TCP listener on an address.
@@ -231,7 +232,7 @@ pub(crate) fn warning(config: &Config, deployment: &Deployment) -> Option<String
     if !config.is_strict() {
         return None;
     }
-    warning_among(&candidates(config), config, deployment)
+    warning_for_candidates(&candidates(config), config, deployment)
 }
 
 impl PendingWarning {
@@ -246,7 +247,7 @@ impl PendingWarning {
             let _ = thread::Builder::new().spawn(move || {
                 let mut candidates = candidates(&config);
                 candidates.retain(|candidate| !candidate.is_guess);
-                sender.send(warning_among(&candidates, &config, &deployment))
+                sender.send(warning_for_candidates(&candidates, &config, &deployment))
             });
         }
         Self(receiver)
@@ -268,16 +269,16 @@ impl PendingWarning {
     }
 }
 
-fn warning_among(
+fn warning_for_candidates(
     candidates: &[Candidate],
     config: &Config,
     deployment: &Deployment,
 ) -> Option<String> {
     let here = strict::in_own_namespace(config, deployment.is_sidecar());
     let users = strict::confined_now(&here, config).map(|rules| rules.users);
-    let is_named = |uid| users.as_ref().is_none_or(|users| users.contains(uid));
+    let is_strict_user = |uid| users.as_ref().is_none_or(|users| users.contains(uid));
     let is_covered =
-        |uid, gossip| users.as_ref().is_some_and(|users| covers(users, uid, gossip, config));
+        |uid, gossip| users.as_ref().is_some_and(|users| strict_covers(users, uid, gossip, config));
 
     // Also query each gossip port that `strict` would block, because its process may be hidden.
     let covered = once_with(|| other_gossip_ports(candidates, config))
@@ -295,7 +296,7 @@ fn warning_among(
         let effect = if is_covered(uid, gossip) {
             "strict cuts it off, which causes duplicate notifications"
         } else if config.interface.has_alertmanager
-            && uid.is_none_or(is_named)
+            && uid.is_none_or(is_strict_user)
             && is_outside_overlays(gossip, config)
         {
             "strict does not reach that port, and would cut off the members that have moved"
@@ -412,7 +413,7 @@ impl LocalMember {
             gossip,
             uid: listener_uid(gossip),
             others: Vec::new(),
-            is_last: false,
+            is_last_to_move: false,
             exception: exception(gossip, has_tls, config),
             is_proxied: false,
             is_cut_off,
@@ -460,7 +461,7 @@ impl LocalMember {
         let (own, others): (Vec<_>, Vec<_>) =
             observed::strays(config, [&members]).into_iter().partition(is_own);
 
-        self.is_last = !own.is_empty() && others.is_empty() && has_moved_member;
+        self.is_last_to_move = !own.is_empty() && others.is_empty() && has_moved_member;
         self.is_proxied = others.iter().any(|address| address.ip().is_loopback());
         let port = config.gossip_port();
         let may_use_host_port = self.is_proxied || own.iter().any(|address| address.port() == port);
@@ -522,7 +523,7 @@ pub(crate) fn processes() -> Vec<Process> {
 }
 
 /// Returns true if the rules of `strict` for these users apply to a gossip port.
-fn covers(users: &Users, uid: Option<u32>, gossip: SocketAddr, config: &Config) -> bool {
+fn strict_covers(users: &Users, uid: Option<u32>, gossip: SocketAddr, config: &Config) -> bool {
     uid.is_some_and(|uid| users.contains(uid))
         && gossip.port() == config.gossip_port()
         && is_outside_overlays(gossip, config)

@@ -155,40 +155,41 @@ impl Sources {
     /// Finds this machine in the configuration: by the given name, else by its address, else by the
     /// host name.
     fn read_config(&self) -> Result<Membership, String> {
-        let all = config::load_for_all(&self.config)
+        let shared_config = config::load_for_all(&self.config)
             .map_err(|errors| errors.to_string().lines().next().unwrap_or_default().to_owned())?;
 
-        let of = |block| Membership::of(&all.clone().for_block(block));
+        let of = |block| Membership::of(&shared_config.clone().for_block(block));
         let of_block = |block| of(Some(block));
-        let named = |name: &str| {
-            let mut names = all.peers.iter().map(|peer| peer.name.as_deref());
+        let membership_by_name = |name: &str| {
+            let mut names = shared_config.peers.iter().map(|peer| peer.name.as_deref());
             let block = names.position(|own| own.is_some_and(|own| own.eq_ignore_ascii_case(name)));
             of_block(block?)
         };
-        let missing = |name| format!("no [[peer]] in {} is named {name:?}", self.config.display());
+        let no_such_peer =
+            |name| format!("no [[peer]] in {} is named {name:?}", self.config.display());
 
         if let Some(name) = &self.name {
-            return named(name).ok_or_else(|| missing(name));
+            return membership_by_name(name).ok_or_else(|| no_such_peer(name));
         }
 
-        if let Some(own) = all.interface.address.first() {
+        if let Some(own) = shared_config.interface.address.first() {
             // A file with `address` in `[interface]` is specific to this machine, and may have no
             // `[[peer]]` block for it.
             let is_own = |peer: &config::Peer| {
                 peer.allowed_ips.iter().any(|network| network.contains(&own.addr()))
             };
-            let block = all.peers.iter().position(is_own);
+            let block = shared_config.peers.iter().position(is_own);
             if let Some(membership) = of(block) {
                 return Ok(membership);
             }
         }
 
         let host = sys::host_name();
-        (0..all.peers.len())
+        (0..shared_config.peers.len())
             .filter_map(of_block)
             .find(Membership::is_assigned)
-            .or_else(|| named(&host))
-            .or_else(|| named(host.split('.').next()?))
-            .ok_or_else(|| missing(&host))
+            .or_else(|| membership_by_name(&host))
+            .or_else(|| membership_by_name(host.split('.').next()?))
+            .ok_or_else(|| no_such_peer(&host))
     }
 }

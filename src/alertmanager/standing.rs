@@ -110,16 +110,16 @@ impl Standing {
     }
 
     fn of(process: Process, config: &Config) -> Result<Self, PollError> {
-        let silent = || {
+        let no_answer = || {
             PollError::Transient(format!(
                 "{} does not answer; repair or stop it",
                 process.describe()
             ))
         };
-        let observed = process.in_its_netns(|| Observed::of(process)).ok_or_else(silent)?;
+        let observed = process.in_its_netns(|| Observed::of(process)).ok_or_else(no_answer)?;
         // Alertmanager opens its API only after joining its peers, so it may still be starting.
         if observed.api.is_err() && !observed.is_protected() {
-            return Err(silent());
+            return Err(no_answer());
         }
 
         let flags = process.flags();
@@ -128,11 +128,12 @@ impl Standing {
         if Some(gossip) == config.own_address().map(|ip| (ip, config.gossip_port()).into()) {
             let label = flags.label();
             let query = || (census::peers_outside(config, &label), observed.members(&label));
-            let (peers, listed) = process.in_its_netns(query).ok_or_else(silent)?;
-            let has_moved =
-                |address| listed.iter().flatten().any(|(advertised, _)| *advertised == address);
+            let (peers, member_list) = process.in_its_netns(query).ok_or_else(no_answer)?;
+            let has_moved = |address| {
+                member_list.iter().flatten().any(|(advertised, _)| *advertised == address)
+            };
             if let Some(peer) =
-                peers.silent.iter().find(|peer| !flags.has_tls() && !has_moved(peer.address))
+                peers.unidentified.iter().find(|peer| !flags.has_tls() && !has_moved(peer.address))
             {
                 return Err(PollError::Transient(format!(
                     "the Alertmanager on {} does not answer, and may be outside the overlay; repair or stop it",
@@ -157,19 +158,21 @@ impl Standing {
 
         if let Some(LiveCluster { exception, is_assumed, .. }) = LiveCluster::of(process, config) {
             let outside = Self { state: State::Outside, exception, ..alone };
-            return if is_assumed { Err(silent()) } else { Ok(outside) };
+            return if is_assumed { Err(no_answer()) } else { Ok(outside) };
         }
         match process.in_its_netns(|| observed.members(&flags.label())) {
             // The member lists others after all: it is in the middle of a migration, or its cluster
             // flaps.
-            Some(Ok(listed)) if listed.len() > 1 => Ok(Self { state: State::Outside, ..alone }),
+            Some(Ok(member_list)) if member_list.len() > 1 => {
+                Ok(Self { state: State::Outside, ..alone })
+            }
             // With TLS, `LiveCluster::of` would have detected a cluster by its open connections.
             Some(_) if flags.has_tls() => Ok(alone),
             Some(Ok(_)) => {
                 let is_open = gossip.ip().is_unspecified() && gossip.port() == config.gossip_port();
                 Ok(Self { awaits_peers: is_open && !flags.peers().is_empty(), ..alone })
             }
-            _ => Err(silent()),
+            _ => Err(no_answer()),
         }
     }
 

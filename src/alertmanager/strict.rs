@@ -19,13 +19,13 @@ use crate::sys::accounts;
 #[derive(Debug, Default)]
 pub(crate) struct Confinement {
     /// The uids of the users that `strict` names.
-    named: BTreeSet<u32>,
+    named_uids: BTreeSet<u32>,
     /// True if a named user has a dynamic uid, or does not exist yet.
     uid_may_change: bool,
     /// The listeners when the names were last looked up.
-    looked_up_for: Option<Listeners>,
+    listeners_at_lookup: Option<ListenerSummary>,
     /// The uids in `/etc/passwd` when the names were last looked up.
-    accounts: BTreeSet<u32>,
+    local_uids: BTreeSet<u32>,
     /// The other listeners on the gossip port when the member was last seen on the overlay, and the
     /// member's uid at that time.
     neighbours: Vec<Socket>,
@@ -35,7 +35,7 @@ pub(crate) struct Confinement {
 /// A summary of a namespace's TCP listeners. When it changes, a named user may have a new uid, so
 /// the names are looked up again.
 #[derive(Debug, PartialEq, Eq)]
-struct Listeners {
+struct ListenerSummary {
     owners: BTreeSet<u32>,
     on_gossip_port: Vec<Socket>,
 }
@@ -71,7 +71,7 @@ impl Confinement {
             Strict::Users(names) => {
                 let owners = sockets.tcp.iter().map(|socket| socket.uid).collect();
                 let on_gossip_port = on_port().copied().collect();
-                self.look_up(names, Listeners { owners, on_gossip_port });
+                self.resolve_users(names, ListenerSummary { owners, on_gossip_port });
                 self.users(on_port())
             }
             _ => Users::AllBut(BTreeSet::new()),
@@ -106,48 +106,49 @@ impl Confinement {
         // Skip hushwire's own port too: it may belong to the same user, and also have both TCP and
         // UDP.
         let known = [config.gossip_port(), config.interface.listen_port];
-        let is_missed = |socket: &&Socket| {
-            self.named.contains(&socket.uid) && !known.contains(&socket.address.port())
+        let is_uncovered = |socket: &&Socket| {
+            self.named_uids.contains(&socket.uid) && !known.contains(&socket.address.port())
         };
-        all.iter().find(is_missed).map(|socket| socket.address)
+        all.iter().find(is_uncovered).map(|socket| socket.address)
     }
 
     /// Makes the next update resolve the names again.
     pub(crate) fn forget_users(&mut self) {
-        self.looked_up_for = None;
+        self.listeners_at_lookup = None;
     }
 
     /// Resolves the user names again if the listeners have changed since the last lookup.
-    fn look_up(&mut self, names: &[String], listeners: Listeners) {
-        if self.looked_up_for.as_ref() == Some(&listeners) {
+    fn resolve_users(&mut self, names: &[String], listeners: ListenerSummary) {
+        if self.listeners_at_lookup.as_ref() == Some(&listeners) {
             return;
         }
 
         let uids: Vec<_> = names.iter().map(|name| accounts::uid(name)).collect();
         let may_change = |uid: &Option<u32>| uid.is_none_or(|uid| accounts::DYNAMIC.contains(&uid));
-        self.named = uids.iter().flatten().copied().collect();
+        self.named_uids = uids.iter().flatten().copied().collect();
         self.uid_may_change = uids.iter().any(may_change);
-        self.accounts = accounts::local_uids();
-        self.looked_up_for = Some(listeners);
+        self.local_uids = accounts::local_uids();
+        self.listeners_at_lookup = Some(listeners);
     }
 
     /// Returns the users to whom the rules apply. If a named user has no fixed uid, the rules apply
     /// to every uid that is not known to belong to someone else.
     fn users<'a>(&self, on_port: impl Iterator<Item = &'a Socket>) -> Users {
-        let named = &self.named;
+        let named_uids = &self.named_uids;
         if !self.uid_may_change {
-            return Users::Only(named.clone());
+            return Users::Only(named_uids.clone());
         }
 
         // The names were resolved after these sockets appeared, so a socket with a different, fixed
         // uid belongs to another user. Do not conclude that if no name has resolved, because the
         // lookup itself may have failed.
-        let present = on_port.map(|socket| socket.uid);
-        let present = present.filter(|uid| !named.is_empty() && !accounts::DYNAMIC.contains(uid));
-        let neighbours = self.neighbours.iter().map(|socket| socket.uid).chain(present);
+        let fixed_uids_on_port = on_port.map(|socket| socket.uid);
+        let fixed_uids_on_port = fixed_uids_on_port
+            .filter(|uid| !named_uids.is_empty() && !accounts::DYNAMIC.contains(uid));
+        let neighbours = self.neighbours.iter().map(|socket| socket.uid).chain(fixed_uids_on_port);
         let neighbours = neighbours.filter(|uid| Some(*uid) != self.member_uid);
-        let others = self.accounts.iter().copied().chain(neighbours);
-        Users::AllBut(others.filter(|uid| !named.contains(uid)).collect())
+        let others = self.local_uids.iter().copied().chain(neighbours);
+        Users::AllBut(others.filter(|uid| !named_uids.contains(uid)).collect())
     }
 }
 
@@ -178,11 +179,11 @@ pub(crate) fn outside_overlays(sockets: &Sockets, config: &Config) -> Vec<Socket
 
 /// Returns true if other machines can reach an address without the tunnel of any hushwire.
 pub(super) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
-    let is_in_another = || {
+    let is_in_another_overlay = || {
         let all = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
         all.iter().any(|(ip, _)| *ip == address.ip())
     };
-    !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another()
+    !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another_overlay()
 }
 
 /// Returns true if a socket is bound to an address that no interface of the caller's namespace has

@@ -24,7 +24,7 @@ pub(crate) struct Additions<'a> {
     /// Alertmanager's binary and flags, if the launcher can simply go in front of them.
     command: Option<Vec<String>>,
     /// The host directories that the container needs and does not mount yet.
-    directories: Vec<&'static str>,
+    missing_directories: Vec<&'static str>,
     /// The anonymous volume that holds Alertmanager's storage, which the next container must mount
     /// by name.
     volume: Option<&'a Mount>,
@@ -34,23 +34,25 @@ impl<'a> Additions<'a> {
     /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its
     /// options and `--`.
     pub(crate) fn of(container: &'a AlertmanagerContainer, launcher: &'a [String]) -> Option<Self> {
-        let mut directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
-        directories.retain(|directory| !container.mounts_from_host(directory));
-        if container.is_prepared() && directories.is_empty() {
+        let mut missing_directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
+        missing_directories.retain(|directory| !container.mounts_from_host(directory));
+        if container.is_prepared() && missing_directories.is_empty() {
             return None;
         }
 
         // If Alertmanager's flags cannot be read, assume the storage path of the official image.
         let storage = container.storage().unwrap_or_else(|| "/alertmanager".into());
-        let inherited =
-            container.details.mount_of(&storage).filter(|mount| is_inherited(container, mount));
+        let inherited = container
+            .details
+            .mount_of(&storage)
+            .filter(|mount| is_inherited_volume(container, mount));
         // With `--rm`, an anonymous volume is deleted before the next container could mount it.
         let outlives_container = !container.details.host_config.auto_remove;
         let volume =
             container.anonymous_volume(&storage).or(inherited).filter(|_| outlives_container);
 
         let command = container.direct_command().filter(|_| !container.has_launcher());
-        Some(Self { container, launcher, command, directories, volume })
+        Some(Self { container, launcher, command, missing_directories, volume })
     }
 
     /// Returns the lines for a machine, with their instructions.
@@ -164,10 +166,10 @@ impl<'a> Additions<'a> {
     /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the
     /// anonymous volume.
     fn volumes(&self, storage: &str) -> Vec<String> {
-        let directories = self.directories.iter().map(|path| format!("{path}:{path}:ro"));
+        let mounts = self.missing_directories.iter().map(|path| format!("{path}:{path}:ro"));
         let storage =
             self.volume.map(|volume| format!("{storage}:{}", volume.destination.display()));
-        directories.chain(storage).collect()
+        mounts.chain(storage).collect()
     }
 }
 
@@ -180,7 +182,7 @@ fn remove_flag(words: &mut Vec<String>, name: &str) {
 
 /// Returns true for an anonymous volume of an earlier container, which Compose passes on by its
 /// generated name.
-fn is_inherited(container: &AlertmanagerContainer, mount: &Mount) -> bool {
+fn is_inherited_volume(container: &AlertmanagerContainer, mount: &Mount) -> bool {
     container.details.service().is_some()
         && mount.name.len() == 64
         && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -146,13 +146,13 @@ impl AlertmanagerContainer {
 
     /// Returns Alertmanager's flags, if they can be seen.
     pub(crate) fn flags(&self) -> Option<Flags> {
-        let defined = || {
+        let flags_from_definition = || {
             let words: Vec<_> = self.direct_command()?.iter().map(OsString::from).collect();
             // An `@file` is in the container, so it must not be looked up on the host.
             let is_complete = words.iter().all(|word| !word.as_encoded_bytes().starts_with(b"@"));
             is_complete.then(|| Flags::parse(&words[1..]))
         };
-        self.process.map(|process| process.flags()).or_else(defined)
+        self.process.map(|process| process.flags()).or_else(flags_from_definition)
     }
 
     /// Returns Alertmanager's storage directory in the container, if its flags can be seen.

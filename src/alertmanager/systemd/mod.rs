@@ -160,8 +160,8 @@ impl Service {
         // `systemctl show` drops the quotes, so the argument of `sh -c '…'` looks like several
         // words. Recover the quoting from the unit's files.
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();
-        let written = Settings::parse(&text.join("\n"));
-        let phrases = words::unquoted(written.value("ExecStart").unwrap_or_default());
+        let unit_settings = Settings::parse(&text.join("\n"));
+        let phrases = words::unquoted(unit_settings.value("ExecStart").unwrap_or_default());
 
         let mut command = self.command().join("\0");
         for phrase in phrases.iter().filter(|word| word.contains(' ')) {
