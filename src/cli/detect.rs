@@ -55,8 +55,8 @@ fn is_tunnel_of_run(running: &Running) -> bool {
     let is_pipe = path.exists() && !path.is_file();
     let interface = if is_pipe { running.interface.clone() } else { interface_name(running).ok() };
     let state = interface.and_then(|name| fetch_state_within(&name, QUERY_TIMEOUT).ok());
-    let in_use = state.as_ref().and_then(|state| state.configuration.as_ref());
-    RunProcess::find(in_use.map_or(path, |configuration| &configuration.path)).is_some()
+    let daemon_config = state.as_ref().and_then(|state| state.configuration.as_ref());
+    RunProcess::find(daemon_config.map_or(path, |configuration| &configuration.path)).is_some()
 }
 
 fn is_in_sidecar(command: Option<&Command>) -> bool {

@@ -17,8 +17,8 @@ use crate::sys::{journal, log};
 /// `info`.
 pub(super) fn start(argument: Option<LogLevel>) {
     let given = text("LOG_LEVEL");
-    let known = given.as_deref().and_then(|value| LogLevel::from_str(value, true).ok());
-    let level = match argument.or(known).unwrap_or(LogLevel::Info) {
+    let environment_level = given.as_deref().and_then(|value| LogLevel::from_str(value, true).ok());
+    let level = match argument.or(environment_level).unwrap_or(LogLevel::Info) {
         LogLevel::Silent => LevelFilter::OFF,
         LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
@@ -27,7 +27,7 @@ pub(super) fn start(argument: Option<LogLevel>) {
         LogLevel::Trace => LevelFilter::TRACE,
     };
     log::start();
-    let lines = tracing_subscriber::fmt::layer()
+    let layer = tracing_subscriber::fmt::layer()
         .compact()
         .with_target(false)
         .with_writer(LogWriter(Level::INFO))
@@ -36,12 +36,12 @@ pub(super) fn start(argument: Option<LogLevel>) {
     let filter = Targets::new().with_default(level).with_target("boringtun", LevelFilter::OFF);
     // The journal adds the time to each line.
     if variable("JOURNAL_STREAM").is_some() {
-        tracing_subscriber::registry().with(lines.without_time()).with(filter).init();
+        tracing_subscriber::registry().with(layer.without_time()).with(filter).init();
     } else {
-        tracing_subscriber::registry().with(lines).with(filter).init();
+        tracing_subscriber::registry().with(layer).with(filter).init();
     }
     if argument.is_none()
-        && known.is_none()
+        && environment_level.is_none()
         && let Some(given) = given
     {
         // Only warn: a platform may set `LOG_LEVEL` for all its programs, and those may have other

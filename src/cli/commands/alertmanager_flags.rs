@@ -92,10 +92,10 @@ pub(super) fn run(
     Ok(writeln!(out, "{}", flags.join(separator))?)
 }
 
-/// Removes the overlay's flags from a file. `own` is the flag with this machine's address.
-fn remove_from(file: &Path, own: &str, out: &mut dyn Write) -> Result<(), Failure> {
+/// Removes the overlay's flags from a file. `own_address_flag` has this machine's address.
+fn remove_from(file: &Path, own_address_flag: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let name = file.display();
-    let removed = edit::remove_flags(file, own).map_err(|error| {
+    let removed = edit::remove_flags(file, own_address_flag).map_err(|error| {
         Failure::failed(format_args!("cannot change {name}: {error}\nThe file is unchanged. `hushwire attach UNIT` needs no edit."))
     })?;
     let Some((flags, backup)) = removed else {

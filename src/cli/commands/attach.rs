@@ -229,11 +229,11 @@ fn gather_facts(
         Err(error) if !request.force => {
             Err(Failure::failed(format_args!("{error}\nNothing was changed.")))
         }
-        found => Ok(found),
+        daemon_state => Ok(daemon_state),
     };
 
-    let mut found = find_daemon()?;
-    let status = found.as_ref().ok().and_then(Option::as_deref);
+    let mut daemon_state = find_daemon()?;
+    let status = daemon_state.as_ref().ok().and_then(Option::as_deref);
     let is_applied = attach::is_applied(service, Some(arguments.mode(status, config)));
     let is_in_live_cluster = match request.precondition(is_applied) {
         Precondition::None => false,
@@ -244,10 +244,10 @@ fn gather_facts(
     };
 
     // Look for the daemon again: it may have started while we were waiting.
-    if found.is_ok() {
-        found = find_daemon()?;
+    if daemon_state.is_ok() {
+        daemon_state = find_daemon()?;
     }
-    match &found {
+    match &daemon_state {
         Err(error) => warn(Some(error.to_string())),
         Ok(None) => remark(format_args!(
             "hushwire: the tunnel is not running, so there is no cluster until `{}`",
@@ -256,7 +256,7 @@ fn gather_facts(
         Ok(Some(_)) => {}
     }
 
-    let running = found.unwrap_or_default();
+    let running = daemon_state.unwrap_or_default();
     let facts = Facts {
         is_applied,
         is_in_live_cluster,
@@ -400,8 +400,8 @@ fn check_gossip_port(
     running: Option<&Status>,
     restart: Restart,
 ) -> Result<(), Failure> {
-    let on_overlay = running.and_then(|status| member_address(status, config));
-    let own = on_overlay.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
+    let overlay_address = running.and_then(|status| member_address(status, config));
+    let own = overlay_address.unwrap_or((Ipv4Addr::UNSPECIFIED, config.gossip_port()).into());
     let member = service.alertmanager();
     let is_in_service = |process: Process| {
         Some(process) == member || process.unit().as_deref() == Some(service.name())
@@ -409,7 +409,7 @@ fn check_gossip_port(
     // Do not report another Alertmanager on this overlay address. The advice to change the gossip
     // port would not help there.
     let is_member = |process: Process| {
-        is_in_service(process) || on_overlay.is_some_and(|own| process.flags().listens_on(own))
+        is_in_service(process) || overlay_address.is_some_and(|own| process.flags().listens_on(own))
     };
 
     let netns = running.map_or(OverlayNetns::Own, |status| OverlayNetns::of(status, Some(config)));
@@ -434,9 +434,9 @@ fn check_gossip_port(
 }
 
 /// Returns the gossip address of this machine.
-fn member_address(status: &Status, for_all: &Config) -> Option<SocketAddr> {
-    let address = for_all.for_addresses(&status.interface.address).own_address()?;
-    Some(SocketAddr::new(address, for_all.gossip_port()))
+fn member_address(status: &Status, shared_config: &Config) -> Option<SocketAddr> {
+    let address = shared_config.for_addresses(&status.interface.address).own_address()?;
+    Some(SocketAddr::new(address, shared_config.gossip_port()))
 }
 
 pub(super) fn detach(
@@ -463,9 +463,9 @@ fn detach_unit(arguments: &DetachArgs, guard: &Guard, out: &mut dyn Write) -> Re
         true => (attach::own_flags_mode(&service), "back on its own cluster flags"),
     };
     // Warn before the restart, so that the operator can still interrupt a loop over the machines.
-    let strict = arguments.restore.then(|| strict_warning(name)).flatten();
-    let must_rejoin = arguments.restore && strict.is_none() && has_cluster(&service);
-    warn(strict);
+    let warning = arguments.restore.then(|| strict_warning(name)).flatten();
+    let must_rejoin = arguments.restore && warning.is_none() && has_cluster(&service);
+    warn(warning);
 
     guard.begin_change();
     let restart = if arguments.unit.no_restart { Restart::No } else { Restart::Yes };
@@ -485,7 +485,7 @@ fn has_cluster(service: &Service) -> bool {
     let config = config::load_for_all(&path);
     rolling::has_other_members(service)
         || config.is_ok_and(|config| {
-            !matches!(rolling::answering_member(service.name(), &config), Ok(None))
+            !matches!(rolling::peer_with_answering_member(service.name(), &config), Ok(None))
         })
 }
 

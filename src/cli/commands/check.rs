@@ -172,7 +172,7 @@ fn validate(
         ));
     }
 
-    let ((config, keys), for_all) = loaded?;
+    let ((config, keys), shared_config) = loaded?;
     for warning in &config.warnings {
         remark(warning);
     }
@@ -187,7 +187,7 @@ fn validate(
         return Err(Failure::Configuration(errors.join("\n")));
     }
 
-    let mut risks = asymmetry_warnings(&config, &for_all, environment, deployment);
+    let mut risks = asymmetry_warnings(&config, &shared_config, environment, deployment);
     risks.extend(obstacles.into_iter().map(|obstacle| obstacle.text));
     Ok(ValidConfig { config, keys, risks })
 }
@@ -202,9 +202,9 @@ pub(super) fn print_config_warnings(
     config.warnings.iter().for_each(remark);
 
     // The file was valid a moment ago. If it has changed since, the daemon reports its errors.
-    let for_all = config::load_for_all(&config.path);
-    let mut warnings = for_all
-        .map(|for_all| asymmetry_warnings(config, &for_all, environment, deployment))
+    let shared_config = config::load_for_all(&config.path);
+    let mut warnings = shared_config
+        .map(|shared_config| asymmetry_warnings(config, &shared_config, environment, deployment))
         .unwrap_or_default();
     if !config.allows_gossip() {
         let cause = Cause::FilterBlocksGossip;
@@ -217,13 +217,13 @@ pub(super) fn print_config_warnings(
 
 fn asymmetry_warnings(
     config: &Config,
-    for_all: &Config,
+    shared_config: &Config,
     environment: &Environment,
     deployment: &Deployment,
 ) -> Vec<String> {
-    asymmetric_key_warning(config, for_all, environment, deployment)
+    asymmetric_key_warning(config, shared_config, environment, deployment)
         .into_iter()
-        .chain(asymmetric_filter_warning(config, for_all))
+        .chain(asymmetric_filter_warning(config, shared_config))
         .collect()
 }
 
@@ -291,7 +291,7 @@ fn parse(
 /// This is not an error, because the other machine may use a different configuration file.
 fn asymmetric_key_warning(
     config: &Config,
-    for_all: &Config,
+    shared_config: &Config,
     environment: &Environment,
     deployment: &Deployment,
 ) -> Option<String> {
@@ -323,7 +323,7 @@ fn asymmetric_key_warning(
         .iter()
         .zip(&keys)
         .map(|(file, key)| file.is_some() && (common.is_none() || *key != common));
-    let blocks = for_all.peers.iter().zip(have_own_key);
+    let blocks = shared_config.peers.iter().zip(have_own_key);
     let (own, own_has_key) = blocks.clone().nth(own_block)?;
     let others: Vec<_> = blocks
         .filter(|(_, has_key)| *has_key != own_has_key)
@@ -355,17 +355,17 @@ fn read_preshared(
 
 /// Returns a warning if this machine's filter allows gossip, but its peers' filters refuse gossip
 /// from this machine.
-fn asymmetric_filter_warning(config: &Config, for_all: &Config) -> Option<String> {
-    let own = for_all.peers.get(config.interface.block?)?;
-    let refused = config.gossip_refused_by(for_all.rules_for(own)?);
+fn asymmetric_filter_warning(config: &Config, shared_config: &Config) -> Option<String> {
+    let own = shared_config.peers.get(config.interface.block?)?;
+    let missing_rules = config.gossip_refused_by(shared_config.rules_for(own)?);
     let gossips =
         config.allows_gossip() && config.peers.iter().any(|peer| config.gossips_with(peer));
 
-    (gossips && !refused.is_empty()).then(|| {
+    (gossips && !missing_rules.is_empty()).then(|| {
         format!(
             "with this file, the other machines refuse gossip from {}; add {} to allow in its [[peer]] block",
             own.label(),
-            list(&refused)
+            list(&missing_rules)
         )
     })
 }
@@ -377,11 +377,11 @@ fn privilege_error(
     service_path: &Path,
     running: Option<&Status>,
 ) -> Option<process::Error> {
-    let given = match running {
+    let capabilities = match running {
         Some(status) => status.parent.as_ref().map(|parent| parent.capabilities.clone()),
         None => Unit::find(service_path).and_then(|unit| unit.capabilities()),
     };
-    netns_capabilities(config, &given?).err()
+    netns_capabilities(config, &capabilities?).err()
 }
 
 /// Returns the path at which the service will read a configuration. A configuration from standard
@@ -412,7 +412,7 @@ fn summary(config: &Config, keys: &Keys, deployment: &Deployment) -> String {
     text += &row("public key", keys.private.public_key());
     text += &row("interface", format_args!("{}, mtu {mtu}", interface.name));
     text += &row("address", list(&interface.address));
-    text += &describe_behind(interface, deployment);
+    text += &describe_networks_behind(interface, deployment);
     let tcp = interface.tcp_ports.iter().map(|port| format!(", TCP {port}")).collect::<String>();
     text += &row("port", format_args!("{}{tcp}", interface.listen_port));
 
@@ -453,7 +453,7 @@ fn row(label: &str, text: impl Display) -> String {
 }
 
 /// Returns the networks behind this machine, and any missing sysctl that forwarding to them needs.
-fn describe_behind(interface: &Interface, deployment: &Deployment) -> String {
+fn describe_networks_behind(interface: &Interface, deployment: &Deployment) -> String {
     if interface.behind.is_empty() {
         return String::new();
     }
@@ -469,11 +469,11 @@ fn describe_behind(interface: &Interface, deployment: &Deployment) -> String {
 /// Formats the rules of a filter, with a warning if they block gossip.
 fn describe_filter(config: &Config, rules: Option<&[Rule]>) -> String {
     let Some(rules) = rules else { return "none: everything may pass".to_owned() };
-    let refused = config.gossip_refused_by(rules);
+    let missing_rules = config.gossip_refused_by(rules);
     match rules {
         [] => "nothing".to_owned(),
-        _ if refused.is_empty() => list(rules),
-        _ => format!("{} (gossip also needs {})", list(rules), list(&refused)),
+        _ if missing_rules.is_empty() => list(rules),
+        _ => format!("{} (gossip also needs {})", list(rules), list(&missing_rules)),
     }
 }
 

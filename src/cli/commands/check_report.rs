@@ -88,18 +88,18 @@ fn daemon_state(
     environment: &Environment,
 ) -> Result<&'static str, Failure> {
     let unit = Unit::find(&config.path);
-    let is_in = |states: &[&str]| {
+    let is_unit_in = |states: &[&str]| {
         unit.as_ref().is_some_and(|unit| states.contains(&unit.active_state().as_str()))
     };
     let running = Daemon::of(config)
-        .state_while(|| is_in(&["activating", "active", "reloading", "deactivating"]))
+        .state_while(|| is_unit_in(&["activating", "active", "reloading", "deactivating"]))
         .map_err(|error| {
             Failure::failed(format_args!("the state of hushwire is unclear: {error}"))
         })?;
     let Some(running) = running else {
         // No daemon answers. An active service has lost its control socket, and needs a restart. A
         // service that keeps failing counts as stopped, because it reads the file at each attempt.
-        return Ok(if is_in(&["active", "reloading"]) { "outdated" } else { "stopped" });
+        return Ok(if is_unit_in(&["active", "reloading"]) { "outdated" } else { "stopped" });
     };
 
     let is_current = running.version == env!("CARGO_PKG_VERSION")

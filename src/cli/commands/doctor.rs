@@ -76,8 +76,8 @@ pub(super) fn run(
     };
 
     let path = arguments.running.file.path();
-    if let Some(hung) = doctor::hung_path(path, environment.state_directory.as_deref()) {
-        let message = format!("the file system of {} does not respond", hung.display());
+    if let Some(hung_path) = doctor::hung_path(path, environment.state_directory.as_deref()) {
+        let message = format!("the file system of {} does not respond", hung_path.display());
         return give_up("hushwire's files cannot be read", Failure::failed(message));
     }
 
@@ -116,18 +116,18 @@ pub(super) fn run(
 
 fn to_json(entries: &[Entry]) -> serde_json::Result<String> {
     #[derive(Serialize)]
-    struct Marked<'a> {
+    struct JsonFinding<'a> {
         #[serde(flatten)]
         finding: &'a Finding,
         #[serde(skip_serializing_if = "Not::not")]
         warning: bool,
     }
 
-    let marked = entries.iter().map(|Entry { verdict, finding }| Marked {
+    let findings = entries.iter().map(|Entry { verdict, finding }| JsonFinding {
         finding,
         warning: matches!(verdict, Verdict::Warning(_)),
     });
-    serde_json::to_string_pretty(&marked.collect::<Vec<_>>())
+    serde_json::to_string_pretty(&findings.collect::<Vec<_>>())
 }
 
 /// Returns the findings as text, with a heading for each subject.

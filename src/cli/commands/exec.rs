@@ -149,12 +149,12 @@ pub(super) fn run(
         return Ok(writeln!(out, "{command}")?);
     }
 
-    let is_trial = (launcher.invocation.wrapper.is_none() || deployment.is_run())
+    let only_prints_version = (launcher.invocation.wrapper.is_none() || deployment.is_run())
         && arguments.command.last().is_some_and(|word| word == "--version");
     // Do not wait for the overlay if the program is missing, or only prints its version.
     let error = if is_missing(launcher.program(), &search_path) {
         Errno::NOENT.into()
-    } else if is_trial {
+    } else if only_prints_version {
         Command::new(launcher.program()).args(&arguments.command[1..]).exec()
     } else {
         let Err(error) = launcher.run(arguments.wait);

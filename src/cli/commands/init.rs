@@ -193,14 +193,14 @@ pub(super) fn run(
         ))
     })?;
 
-    let wrote = format!(
+    let summary = format!(
         "Wrote the secret key {}, and printed {}'s part of the shared file. The next steps are in {}.",
         path.display(),
         arguments.name(),
         // The container image does not include the README.
         if Path::new(README).exists() { README } else { "hushwire's README" },
     );
-    let mut notes = comment(&wrote);
+    let mut notes = comment(&summary);
     if let Some(service) =
         load::service(config, deployment).filter(|service| service.uses_secret_store(name, config))
     {
@@ -250,20 +250,20 @@ fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Resu
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });
 
-    let mut printed = String::new();
+    let mut notes = String::new();
     if is_printed {
-        printed += "It was kept, and the block above has its public key.\n";
+        notes += "It was kept, and the block above has its public key.\n";
     }
     let config = arguments.file.path();
     if is_printed && !arguments.block_only && has_filter(config) {
         let example = if arguments.strict.is_some() { "" } else { ", such as strict" };
-        printed += &format!(
+        notes += &format!(
             "This output lacks anything else that you have added to {}{example}.\n",
             config.display()
         );
     }
     Err(Failure::failed(format_args!(
-        "{} exists: it is the identity of this machine, which its peers know.\n{printed}\
+        "{} exists: it is the identity of this machine, which its peers know.\n{notes}\
          To see only its public key, run `hushwire pubkey < {}`.\n\
          For a new identity, move that file away and run this again.",
         path.display(),

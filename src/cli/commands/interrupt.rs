@@ -32,7 +32,7 @@ struct State {
     signals: Blocked,
     lock: Option<LockFile>,
     is_changing: bool,
-    received: Option<Signal>,
+    received_signal: Option<Signal>,
 }
 
 /// A writer that records the first error instead of returning it, so that a lost terminal does not
@@ -60,7 +60,7 @@ pub(super) fn guarded(
 
     let mut state = guard.state();
     state.lock = None;
-    let signal = state.received.or_else(|| state.signals.wait(Duration::ZERO));
+    let signal = state.received_signal.or_else(|| state.signals.wait(Duration::ZERO));
     match (result, signal, output.error) {
         (Ok(()), Some(signal), _) => {
             exit(&format!("hushwire: {name} was interrupted, but has finished"), signal)
@@ -94,7 +94,7 @@ impl Guard {
         // run, and those processes inherit the signal mask.
         let signals =
             Blocked::new(SIGNALS.into_iter().filter(|signal| !signals::is_ignored(*signal)))?;
-        let state = State { signals, lock: None, is_changing: false, received: None };
+        let state = State { signals, lock: None, is_changing: false, received_signal: None };
         let guard = Self(Arc::new(Mutex::new(state)));
 
         let watcher = guard.clone();
@@ -122,7 +122,7 @@ impl State {
             exit(&format!("hushwire: {name} was interrupted. Nothing was changed."), signal);
         }
 
-        self.received = Some(signal);
+        self.received_signal = Some(signal);
         remark("interrupted: finishing or rolling back the change before exiting");
     }
 }

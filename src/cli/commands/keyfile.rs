@@ -35,9 +35,9 @@ impl KeyFile {
             _ => NotWritten::Failed(error),
         })?;
 
-        let written = Self { path: path.to_owned(), keep: false };
-        written.write_key(file, key).map_err(NotWritten::Failed)?;
-        Ok(written)
+        let key_file = Self { path: path.to_owned(), keep: false };
+        key_file.write_key(file, key).map_err(NotWritten::Failed)?;
+        Ok(key_file)
     }
 
     fn write_key(&self, mut file: File, key: &str) -> io::Result<()> {

@@ -85,7 +85,7 @@ fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), 
         return print_key(key, out);
     };
 
-    let written = KeyFile::write(path, key).map_err(|error| match error {
+    let key_file = KeyFile::write(path, key).map_err(|error| match error {
         NotWritten::Exists => Failure::failed(format_args!(
             "{} exists and is not overwritten; name another file, or move this one away",
             path.display()
@@ -94,7 +94,7 @@ fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), 
             Failure::failed(format_args!("cannot write {}: {error}", path.display()))
         }
     })?;
-    written.keep();
+    key_file.keep();
     Ok(())
 }
 
@@ -128,9 +128,9 @@ fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
 /// Prints the same warning as `wg` if standard output is a file that every user can access.
 fn warn_if_others_may_read() {
     let output = io::stdout().as_fd().try_clone_to_owned().map(File::from);
-    if let Ok(found) = output.and_then(|file| file.metadata())
-        && found.is_file()
-        && found.permissions().mode() & 0o007 != 0
+    if let Ok(metadata) = output.and_then(|file| file.metadata())
+        && metadata.is_file()
+        && metadata.permissions().mode() & 0o007 != 0
     {
         remark(
             "Warning: writing to world accessible file.\n\

@@ -59,7 +59,7 @@ fn key_sources(
 ) -> config::Environment {
     // Skip the loader's check that the service can read the files, which applies only to a dynamic
     // user.
-    let unchecked = |service| ServiceUser { is_dynamic: false, ..service };
-    let service = service(configuration, deployment).map(unchecked);
+    let without_access_check = |service| ServiceUser { is_dynamic: false, ..service };
+    let service = service(configuration, deployment).map(without_access_check);
     config::Environment { service, ..environment.config.clone() }
 }

@@ -106,9 +106,9 @@ pub(super) fn run(
 
     // Look for a live cluster before the reload. Once `strict` is on, the members soon stop listing
     // each other.
-    let pending = live_cluster::PendingWarning::start(&config, deployment);
+    let pending_warning = live_cluster::PendingWarning::start(&config, deployment);
     let outcome = request_reload(&old_name).map_err(Failure::failed)?;
-    if let Some(warning) = pending.finish() {
+    if let Some(warning) = pending_warning.finish() {
         remark(format_args!("warning: {warning}"));
     }
 

@@ -43,7 +43,7 @@ const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for asking whether any other member answers. It is short because a rollback or a
 /// `detach` waits for the result.
-const LAST_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+const MEMBER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const ISOLATION_CAUSES: &str =
     "its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
@@ -54,7 +54,7 @@ pub(super) fn check_joined(
     check: &mut JoinCheck,
     config: &Config,
     status: &DaemonState,
-    left: Duration,
+    time_left: Duration,
 ) -> Result<Joined, NotJoined> {
     if !status.interface.attached {
         let text = format!("the interface is not up: {}", status.interface.detail);
@@ -62,7 +62,7 @@ pub(super) fn check_joined(
     }
 
     let netns = OverlayNetns::of(status, Some(config));
-    let checked = netns.inside(|| check.poll(config, status, left));
+    let checked = netns.inside(|| check.poll(config, status, time_left));
     checked.unwrap_or_else(|error| match OverlayNetns::is_transient(&error) {
         true => Err(NotJoined::Yet(vec![describe_netns_error(&error)])),
         false => Err(NotJoined::Never(describe_netns_error(&error))),
@@ -77,31 +77,34 @@ pub(super) fn describe_netns_error(error: &io::Error) -> String {
 
 /// Waits until a service's member can leave its live cluster, and rejoin it through the tunnel.
 ///
-/// Returns false if the member is not in a live cluster. `for_all` is the configuration of all
-/// machines.
-pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<bool, Failure> {
+/// Returns false if the member is not in a live cluster. `shared_config` is the configuration of
+/// all machines.
+pub(super) fn wait_until_movable(
+    service: &Service,
+    shared_config: &Config,
+) -> Result<bool, Failure> {
     let name = service.name();
     let mut check = JoinCheck::before_move();
     let mut time_left_when_seen = None;
-    let movable = retry(TUNNEL_TIMEOUT, |left| {
+    let movable = retry(TUNNEL_TIMEOUT, |time_left| {
         let Some(cluster) =
-            service.alertmanager().and_then(|process| LiveCluster::of(process, for_all))
+            service.alertmanager().and_then(|process| LiveCluster::of(process, shared_config))
         else {
             // The other members may have stopped for good, or only for a restart.
             let is_gone =
-                time_left_when_seen.is_none_or(|seen| left.is_zero() && seen >= MIN_ABSENCE);
+                time_left_when_seen.is_none_or(|seen| time_left.is_zero() && seen >= MIN_ABSENCE);
             let cause = "its cluster has just gone, and a member may be restarting".to_owned();
             return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };
         };
 
         if !cluster.is_assumed {
-            time_left_when_seen = Some(left);
+            time_left_when_seen = Some(time_left);
         }
         match cluster.exception {
             Some(exception) => {
                 Err(NotJoined::Never(exception.advice(&shell::quote(name), &Deployment::Host)))
             }
-            None => check_joined_via_daemon(&mut check, for_all, left).map(|_| true),
+            None => check_joined_via_daemon(&mut check, shared_config, time_left).map(|_| true),
         }
     });
 
@@ -113,31 +116,33 @@ pub(super) fn wait_until_movable(service: &Service, for_all: &Config) -> Result<
 }
 
 /// Waits until the restarted member has joined. The error names the cause.
-pub(super) fn wait_until_joined(name: &str, for_all: &Config) -> Result<Joined, String> {
+pub(super) fn wait_until_joined(unit: &str, shared_config: &Config) -> Result<Joined, String> {
     let mut check = JoinCheck::before_rollback();
     let mut has_seen_member = false;
-    retry(JOIN_TIMEOUT, |left| {
+    retry(JOIN_TIMEOUT, |time_left| {
         // First check only that the member lists another member, because the full check can take
         // longer than `ALONE_TIMEOUT`. Once is enough: if the member looks alone later, memberlist
         // may only have marked the others as suspect for a moment.
         has_seen_member =
-            has_seen_member || Service::load(name).is_ok_and(|service| has_other_members(&service));
+            has_seen_member || Service::load(unit).is_ok_and(|service| has_other_members(&service));
         if has_seen_member {
-            return check_joined_via_daemon(&mut check, for_all, left);
+            return check_joined_via_daemon(&mut check, shared_config, time_left);
         }
 
         let cause = "it runs alone".to_owned();
-        Err(match JOIN_TIMEOUT - left < ALONE_TIMEOUT {
+        Err(match JOIN_TIMEOUT - time_left < ALONE_TIMEOUT {
             true => NotJoined::Yet(vec![cause]),
-            false => NotJoined::Never(format!("{cause}, {}", explain_isolation(name, for_all))),
+            false => {
+                NotJoined::Never(format!("{cause}, {}", explain_isolation(unit, shared_config)))
+            }
         })
     })
 }
 
 /// Returns advice for a member that runs alone. The advice depends on whether any other member
 /// answers through the tunnel.
-fn explain_isolation(name: &str, for_all: &Config) -> String {
-    match answering_member(name, for_all) {
+fn explain_isolation(unit: &str, shared_config: &Config) -> String {
+    match peer_with_answering_member(unit, shared_config) {
         Err(error) => format!("and {error}"),
         Ok(Some(peer)) => {
             format!("although {peer} answers through the tunnel. Check {ISOLATION_CAUSES}")
@@ -152,57 +157,57 @@ fn explain_isolation(name: &str, for_all: &Config) -> String {
 
 /// Returns the name of another machine whose member answers through the tunnel, with this service's
 /// cluster label.
-pub(super) fn answering_member(
-    name: &str,
-    for_all: &Config,
+pub(super) fn peer_with_answering_member(
+    unit: &str,
+    shared_config: &Config,
 ) -> Result<Option<String>, ClientError> {
-    let status = Daemon::of(for_all).poll()?;
+    let status = Daemon::of(shared_config).poll()?;
     Ok(status.and_then(|status| {
-        first_to_answer(name, &for_all.for_addresses(&status.interface.address))
+        first_answering_peer(unit, &shared_config.for_addresses(&status.interface.address))
     }))
 }
 
-fn first_to_answer(name: &str, config: &Config) -> Option<String> {
+fn first_answering_peer(unit: &str, config: &Config) -> Option<String> {
     let peers = other_members(config);
-    let process = Service::load(name).ok()?.alertmanager()?;
+    let process = Service::load(unit).ok()?.alertmanager()?;
     let label = process.flags().label();
     let lists =
-        process.in_its_netns(|| memberlist::fetch_members(&peers, &label, LAST_QUERY_TIMEOUT))?;
+        process.in_its_netns(|| memberlist::fetch_members(&peers, &label, MEMBER_QUERY_TIMEOUT))?;
     peers.into_iter().zip(lists).find_map(|(peer, list)| list.is_ok().then_some(peer.name))
 }
 
 /// Waits until an attached member is in one cluster with all others that answer on the overlay.
-pub(super) fn wait_until_not_split(name: &str, for_all: &Config) -> Result<(), String> {
+pub(super) fn wait_until_not_split(unit: &str, shared_config: &Config) -> Result<(), String> {
     let splits = |status: DaemonState| {
-        let config = for_all.for_addresses(&status.interface.address);
-        let process = Service::load(name).ok()?.alertmanager()?;
+        let config = shared_config.for_addresses(&status.interface.address);
+        let process = Service::load(unit).ok()?.alertmanager()?;
         let mut members = other_members(&config);
         members.insert(0, own_member(&config)?);
         process.in_its_netns(|| find_splits(&members, &process.flags().label()))
     };
 
-    let mut max_running = 0;
+    let mut max_running_members = 0;
     let mut is_daemon_unresponsive = false;
-    let checked = retry(JOIN_TIMEOUT, |left| {
-        let status = Daemon::of(for_all).poll();
+    let checked = retry(JOIN_TIMEOUT, |time_left| {
+        let status = Daemon::of(shared_config).poll();
         is_daemon_unresponsive = status.is_err();
         let status = status.map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
 
         let Splits { mut causes, running } = status.and_then(splits).unwrap_or_default();
-        max_running = max_running.max(running);
+        max_running_members = max_running_members.max(running);
         // Keep waiting if a member has stopped answering. It may only be restarting, which would
         // hide a split without fixing it.
-        if running < max_running && !left.is_zero() {
+        if running < max_running_members && !time_left.is_zero() {
             causes.push("a member has stopped answering".to_owned());
         }
         if causes.is_empty() { Ok(()) } else { Err(NotJoined::Yet(causes)) }
     });
     checked.map_err(|cause| {
         if is_daemon_unresponsive {
-            return format!("{name} is on the overlay, but its cluster cannot be checked: {cause}");
+            return format!("{unit} is on the overlay, but its cluster cannot be checked: {cause}");
         }
         format!(
-            "{name} is on the overlay, but its cluster is split: {cause}\n\
+            "{unit} is on the overlay, but its cluster is split: {cause}\n\
              Run `hushwire doctor` on each machine. For a member that runs alone, check {ISOLATION_CAUSES}."
         )
     })
@@ -210,26 +215,28 @@ pub(super) fn wait_until_not_split(name: &str, for_all: &Config) -> Result<(), S
 
 fn check_joined_via_daemon(
     check: &mut JoinCheck,
-    for_all: &Config,
-    left: Duration,
+    shared_config: &Config,
+    time_left: Duration,
 ) -> Result<Joined, NotJoined> {
-    let status =
-        Daemon::of(for_all).poll().map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
+    let status = Daemon::of(shared_config)
+        .poll()
+        .map_err(|error| NotJoined::Yet(vec![error.to_string()]))?;
     let Some(status) = status else {
-        let text = format!("the tunnel is not running: run `{}`", enable_command(&for_all.path));
+        let text =
+            format!("the tunnel is not running: run `{}`", enable_command(&shared_config.path));
         return Err(NotJoined::Yet(vec![text]));
     };
-    check_joined(check, &for_all.for_addresses(&status.interface.address), &status, left)
+    check_joined(check, &shared_config.for_addresses(&status.interface.address), &status, time_left)
 }
 
 /// Returns a warning if attaching the member would join it to Alertmanagers outside the overlay,
 /// with which it would gossip in plaintext.
 pub(super) fn merge_warning(
     service: &Service,
-    for_all: &Config,
+    shared_config: &Config,
     status: &DaemonState,
 ) -> Option<String> {
-    let config = for_all.for_addresses(&status.interface.address);
+    let config = shared_config.for_addresses(&status.interface.address);
     if config.is_strict() {
         return None;
     }
@@ -259,9 +266,9 @@ pub(super) fn has_other_members(service: &Service) -> bool {
 
 /// Waits until a member that is back on its old flags lists other members, and reaches them.
 /// Returns a warning otherwise.
-pub(super) fn rejoin_warning(name: &str) -> Option<String> {
+pub(super) fn rejoin_warning(unit: &str) -> Option<String> {
     let rejoined = retry(JOIN_TIMEOUT, |_| {
-        let process = Service::load(name).ok().and_then(|service| service.alertmanager());
+        let process = Service::load(unit).ok().and_then(|service| service.alertmanager());
         let checked = process
             .and_then(|process| process.in_its_netns(|| check_rejoined(&Observed::of(process))));
         let checked = checked.unwrap_or_else(|| Err("it does not run".to_owned()));
@@ -270,7 +277,7 @@ pub(super) fn rejoin_warning(name: &str) -> Option<String> {
 
     rejoined.err().map(|cause| {
         format!(
-            "{name} has not rejoined its cluster: {cause}. Expect duplicate notifications. Check its own \
+            "{unit} has not rejoined its cluster: {cause}. Expect duplicate notifications. Check its own \
              --cluster.peer flags, and that the old gossip port is open on all machines"
         )
     })
@@ -294,10 +301,10 @@ fn check_rejoined(observed: &Observed) -> Result<(), String> {
     let own = census::identify(listeners::local(gossip), &listed, &label);
     listed.retain(|member| Some(member) != own.as_ref());
     let live = census::live(&listed, &label);
-    let silent: Vec<_> = listed.difference(&live).map(|(address, _)| address).collect();
-    match silent[..] {
+    let silent_addresses: Vec<_> = listed.difference(&live).map(|(address, _)| address).collect();
+    match silent_addresses[..] {
         [] => Ok(()),
-        _ => Err(format!("it cannot reach {}", text::list(silent))),
+        _ => Err(format!("it cannot reach {}", text::list(silent_addresses))),
     }
 }
 
@@ -311,14 +318,14 @@ fn retry<T>(
     let started = Instant::now();
     let mut is_announced = false;
     loop {
-        let left = timeout.saturating_sub(started.elapsed());
-        let missing = match check(left) {
+        let time_left = timeout.saturating_sub(started.elapsed());
+        let missing = match check(time_left) {
             Ok(value) => return Ok(value),
             Err(NotJoined::Never(cause)) => return Err(cause),
             Err(NotJoined::Yet(missing)) => missing,
         };
 
-        if left.is_zero() {
+        if time_left.is_zero() {
             return Err(missing.join("\n"));
         }
         if !is_announced && started.elapsed() >= ANNOUNCE_DELAY {

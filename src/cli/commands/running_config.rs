@@ -11,7 +11,7 @@ use crate::health::status::Status;
 /// A cache of the configuration that the daemon runs with.
 #[derive(Default)]
 pub(super) struct RunningConfig {
-    last: Option<Cached>,
+    last: Option<CachedConfig>,
 }
 
 /// The result of [`RunningConfig::refresh`].
@@ -21,14 +21,14 @@ pub(super) struct Refreshed<'a> {
     pub(super) is_new: bool,
 }
 
-struct Cached {
-    source: Source,
+struct CachedConfig {
+    key: CacheKey,
     config: Config,
 }
 
 /// The cache key: the configuration is read again when one of these fields changes.
 #[derive(PartialEq)]
-struct Source {
+struct CacheKey {
     path: PathBuf,
     text: Option<String>,
     /// The hash of the daemon's configuration, and its public key. They reveal a reload that has
@@ -51,7 +51,7 @@ impl RunningConfig {
             let text = format!("{option} needs a configuration file, and this interface has none");
             return Err(Failure::failed(text));
         };
-        let source = Source {
+        let key = CacheKey {
             path: running.path.clone(),
             text: config::read(&running.path).ok(),
             loaded_hash: running.hash,
@@ -63,10 +63,12 @@ impl RunningConfig {
         };
 
         let (current, is_new) = match self.last.take() {
-            None => (Cached { source, config: read()? }, true),
-            Some(last) if last.source == source => (last, false),
+            None => (CachedConfig { key, config: read()? }, true),
+            Some(last) if last.key == key => (last, false),
             // The file or the key may be half written, so the next poll tries again.
-            Some(last) => read().map_or((last, false), |config| (Cached { source, config }, true)),
+            Some(last) => {
+                read().map_or((last, false), |config| (CachedConfig { key, config }, true))
+            }
         };
         Ok(Refreshed { config: &self.last.insert(current).config, is_new })
     }

@@ -222,11 +222,13 @@ fn outside_overlay_fix(status: &Status, deployment: &Deployment) -> Option<Strin
     let netns = OverlayNetns::of(status, config.as_ref());
 
     let fix = || launcher_fix(deployment, status, &netns);
-    let or_general = || fix().unwrap_or_else(|| GENERAL_LAUNCHER_FIX.to_owned());
+    let fix_or_general_advice = || fix().unwrap_or_else(|| GENERAL_LAUNCHER_FIX.to_owned());
     // Skip the advice about a live cluster while no container has the interface, because that
     // cluster may belong to another team.
     let config = config.filter(|_| status.interface.attached);
-    match config.and_then(|config| live_cluster::next_step(&config, deployment, or_general)) {
+    match config
+        .and_then(|config| live_cluster::next_step(&config, deployment, fix_or_general_advice))
+    {
         Some(live_cluster::NextStep::Member(advice)) => Some(advice),
         Some(live_cluster::NextStep::Guess(guess)) => {
             Some(fix().map(|fix| format!("{fix}. {guess}")).unwrap_or(guess))
@@ -427,15 +429,15 @@ fn render_traffic(peer: &PeerStatus, now: f64) -> String {
 /// dropped.
 fn render_drops(drops: &BTreeMap<String, u64>) -> String {
     // Leave out packets that were only marked for congestion, because they were delivered.
-    let delivered = DropReason::CongestionMarked.label();
-    let mut counted: Vec<_> =
-        drops.iter().filter(|(reason, count)| **count > 0 && *reason != delivered).collect();
-    if counted.is_empty() {
+    let congestion_label = DropReason::CongestionMarked.label();
+    let mut counts: Vec<_> =
+        drops.iter().filter(|(reason, count)| **count > 0 && *reason != congestion_label).collect();
+    if counts.is_empty() {
         return String::new();
     }
 
-    counted.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
-    let items: Vec<_> = counted.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    counts.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    let items: Vec<_> = counts.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
     row("dropped", ", ", &items)
 }
 

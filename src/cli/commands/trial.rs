@@ -76,8 +76,9 @@ fn write_access_problem(directory: &Path, mount: &str) -> Option<String> {
 
 /// Returns a problem if other users may write to a directory, as they may to a tmpfs by default.
 fn directory_mode_problem(directory: &Path, deployment: &Deployment) -> Option<String> {
-    let is_open = directory.metadata().ok()?.mode() & 0o022 != 0;
-    is_open.then(|| BindError::OpenDirectory(directory.to_owned()).describe(deployment))
+    let is_writable_by_others = directory.metadata().ok()?.mode() & 0o022 != 0;
+    is_writable_by_others
+        .then(|| BindError::OpenDirectory(directory.to_owned()).describe(deployment))
 }
 
 /// Returns a problem if the tunnel lacks the capability to bind one of its ports.
@@ -86,9 +87,9 @@ fn privileged_port_problem(config: &Config) -> Option<String> {
         return None;
     }
     let setting = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").ok()?;
-    let privileged = 1..setting.trim().parse::<u16>().ok()?;
+    let privileged_ports = 1..setting.trim().parse::<u16>().ok()?;
     let mut ports = config.interface.tcp_ports.iter().chain([&config.interface.listen_port]);
-    let port = ports.find(|port| privileged.contains(*port))?;
+    let port = ports.find(|port| privileged_ports.contains(*port))?;
     Some(format!("port {port} needs the capability NET_BIND_SERVICE"))
 }
 

@@ -25,7 +25,7 @@ use crate::health::status::Status;
 use crate::text::{self, wrap};
 
 /// Time between two requests. It is short compared with memberlist's probe timeout of 0.5 s.
-const INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two `--joined` checks. Each check makes every member serialize its full state.
 const JOINED_INTERVAL: Duration = Duration::from_millis(500);
 /// The minimum timeout of a request, even at the deadline, if the daemon has answered before.
@@ -120,25 +120,25 @@ pub(super) fn run(
 
     loop {
         let timeout = checks.timeout();
-        let left = || timeout.saturating_sub(started.elapsed());
+        let time_left = || timeout.saturating_sub(started.elapsed());
 
         // The last request is sent at the deadline, and still needs a nonzero timeout.
         let has_answered = !checks.progress.missing.is_empty();
-        let min_timeout = if has_answered { LAST_REPLY_TIMEOUT } else { INTERVAL };
-        let reply = fetch_state_within(&interface, left().max(min_timeout));
+        let min_timeout = if has_answered { LAST_REPLY_TIMEOUT } else { POLL_INTERVAL };
+        let reply = fetch_state_within(&interface, time_left().max(min_timeout));
         has_found_daemon |= matches!(reply, Ok(_) | Err(ClientError::Silent(..)));
         // With `--timeout`, retry, because hushwire may still start. Without it, a plain `wait` is
         // a health check and must fail at once. The longer checks retry once they have seen the
         // daemon.
-        let retries = arguments.timeout.is_some()
+        let should_retry = arguments.timeout.is_some()
             || has_found_daemon && arguments.option_needing_config().is_some();
         let status = match reply {
             Ok(status) => status,
-            Err(error) if !retries || left().is_zero() => {
+            Err(error) if !should_retry || time_left().is_zero() => {
                 return Err(unreachable_failure(error, &arguments.running, deployment));
             }
             Err(_) => {
-                sleep(INTERVAL.min(left()));
+                sleep(POLL_INTERVAL.min(time_left()));
                 // Read the interface's name again, because the file may have changed. Skip a pipe,
                 // which can be read only once.
                 if arguments.running.file.path().is_file() {
@@ -148,21 +148,21 @@ pub(super) fn run(
             }
         };
 
-        checks.poll(&status, Instant::now(), &left)?;
+        checks.poll(&status, Instant::now(), &time_left)?;
         if checks.progress.missing.is_empty() {
             return checks.print_ready(&interface, &status, out);
         }
 
         let timeout = checks.timeout();
-        let left = timeout.saturating_sub(started.elapsed());
-        if left.is_zero() {
+        let time_left = timeout.saturating_sub(started.elapsed());
+        if time_left.is_zero() {
             return Err(Failure::failed(format_args!(
                 "{interface} is not ready after {} s: {}",
                 timeout.as_secs_f64(),
                 checks.progress.missing.join("; ")
             )));
         }
-        sleep(checks.progress.pause.min(left));
+        sleep(checks.progress.pause.min(time_left));
     }
 }
 
@@ -215,12 +215,13 @@ impl<'a> Checks<'a> {
         &mut self,
         status: &DaemonState,
         now: Instant,
-        left: &(impl Fn() -> Duration + Sync),
+        time_left: &(impl Fn() -> Duration + Sync),
     ) -> Result<(), Failure> {
         let arguments = self.arguments;
         let start_delay = self.progress.start_delay;
-        let missing = missing(status, arguments.peers);
-        let mut next = Progress { missing, pause: INTERVAL, start_delay, ..Progress::default() };
+        let missing = unmet_conditions(status, arguments.peers);
+        let mut next =
+            Progress { missing, pause: POLL_INTERVAL, start_delay, ..Progress::default() };
         let Some(option) = arguments.option_needing_config().filter(|_| next.missing.is_empty())
         else {
             self.tunnels.restart();
@@ -245,7 +246,7 @@ impl<'a> Checks<'a> {
         }
 
         if next.missing.is_empty() && arguments.joined {
-            match check_joined(&mut self.join, config, status, left()) {
+            match check_joined(&mut self.join, config, status, time_left()) {
                 Ok(joined) => self.joined = Some(joined),
                 Err(NotJoined::Yet(unmet)) => {
                     next.missing = unmet;
@@ -261,7 +262,7 @@ impl<'a> Checks<'a> {
                 Convergence::new(config.clone(), arguments.label.clone(), resend)
             });
             let unchecked = next.unchecked;
-            next = in_overlay_netns(config, status, || cluster.poll(status, left()))?;
+            next = in_overlay_netns(config, status, || cluster.poll(status, time_left()))?;
             next.unchecked.extend(unchecked);
         }
 
@@ -323,7 +324,7 @@ fn in_overlay_netns(
 }
 
 /// Returns the conditions that are not met yet: the interface is up, and this many peers are up.
-fn missing(status: &DaemonState, peers: usize) -> Vec<String> {
+fn unmet_conditions(status: &DaemonState, peers: usize) -> Vec<String> {
     let mut missing = Vec::new();
     if !status.interface.attached {
         missing.push(format!("the interface is not up: {}", status.interface.detail));
@@ -363,10 +364,10 @@ mod tests {
     #[test]
     fn nothing_is_missing_with_interface_up_and_enough_peers() {
         let ready = status(vec![peer("machine2")]).into();
-        assert_eq!(missing(&ready, 0), Vec::<String>::new());
-        assert_eq!(missing(&ready, 1), Vec::<String>::new());
+        assert_eq!(unmet_conditions(&ready, 0), Vec::<String>::new());
+        assert_eq!(unmet_conditions(&ready, 1), Vec::<String>::new());
         let down = status(vec![down("machine2", Trouble::Silent)]).into();
-        assert_eq!(missing(&down, 0), Vec::<String>::new());
+        assert_eq!(unmet_conditions(&down, 0), Vec::<String>::new());
     }
 
     #[test]
@@ -375,7 +376,7 @@ mod tests {
         status.interface.attached = false;
         status.interface.detail = "waits for the namespace".into();
         assert_eq!(
-            missing(&status.into(), 3),
+            unmet_conditions(&status.into(), 3),
             [
                 "the interface is not up: waits for the namespace",
                 "1 of 3 peers are up",

@@ -24,13 +24,13 @@ use crate::tunnel::PublicKey;
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
 /// The suffix of the file in which `attach` records its steps, so that `detach` can undo them. The
 /// next three constants are the possible entries.
-const RECORD: &str = ".attach";
+const UNDO_RECORD_SUFFIX: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
 const INSTALLED_FIREWALL: &str = "firewall";
 /// The suffix of the file that names the container which hushwire is leaving. The file remains only
 /// if the command is killed, so that the next command can finish the cleanup.
-const LEAVING: &str = ".leaving";
+const LEAVING_SUFFIX: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
 
@@ -65,8 +65,8 @@ impl Host {
         // Get the previous container from the files as well as from the daemon, which may be
         // stopped.
         let previous = self.own_netns().or_else(|| self.config.interface.netns.clone());
-        let unfinished = self.leaving();
-        let running = self.status().and_then(|state| state.status.interface.netns);
+        let pending_cleanup = self.leaving();
+        let daemon_netns = self.status().and_then(|state| state.status.interface.netns);
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.in_transaction(|transaction| {
@@ -81,12 +81,12 @@ impl Host {
             let has_new_files = self.write_netns_files(transaction, netns)?;
 
             if may_restart {
-                let reusable = self.status().filter(|state| {
+                let reusable_daemon = self.status().filter(|state| {
                     !has_new_files
-                        && has_loaded(state, wanted)
+                        && has_loaded_files(state, wanted)
                         && !has_old_key(state, &self.public_key, Some(&self.unit))
                 });
-                match reusable {
+                match reusable_daemon {
                     None => transaction.restart().map_err(|error| self.with_log(&error))?,
                     // Unlike a restart, a reload keeps the tunnel up if the new file cannot work
                     // here.
@@ -109,10 +109,10 @@ impl Host {
         });
 
         match &result {
-            Ok(_) if may_restart => self.finish_leaving([previous, unfinished], wanted),
+            Ok(_) if may_restart => self.finish_leaving([previous, pending_cleanup], wanted),
             // hushwire may have entered the new container before the rollback.
-            Err(_) if running != netns.map(Netns::to_string) => {
-                self.clean_up(netns, previous.as_ref())
+            Err(_) if daemon_netns != netns.map(Netns::to_string) => {
+                self.remove_stale_firewall(netns, previous.as_ref())
             }
             _ => {}
         }
@@ -121,14 +121,15 @@ impl Host {
 
     /// Undoes [`Self::attach`], except for the launcher's copy.
     pub(super) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
-        let unfinished = self.leaving();
+        let pending_cleanup = self.leaving();
         let detached = self.in_transaction(|transaction| {
-            let path = transaction.state_file(RECORD);
+            let path = transaction.state_file(UNDO_RECORD_SUFFIX);
             let record = fs::read_to_string(&path).unwrap_or_default();
             if may_restart {
                 record_leaving(transaction, self.own_netns().as_ref())?;
             }
-            let has_new_files = self.write_netns_files(transaction, None)? || unfinished.is_some();
+            let has_new_files =
+                self.write_netns_files(transaction, None)? || pending_cleanup.is_some();
 
             // The restart also removes the container from the last good configuration.
             if has_new_files && may_restart && transaction.was_started() {
@@ -158,8 +159,8 @@ impl Host {
         })?;
 
         if may_restart {
-            let left = [Some(netns.clone()), unfinished];
-            self.finish_leaving(left, self.config.interface.netns.as_ref());
+            let previous = [Some(netns.clone()), pending_cleanup];
+            self.finish_leaving(previous, self.config.interface.netns.as_ref());
         }
         Ok(detached)
     }
@@ -248,7 +249,7 @@ impl Host {
                 sleep(POLL_INTERVAL);
                 continue;
             };
-            if !has_loaded(&status, netns) {
+            if !has_loaded_files(&status, netns) {
                 let error = io::Error::other("hushwire has not accepted its files");
                 return Err(self.with_log(&error));
             }
@@ -284,12 +285,12 @@ impl Host {
     }
 
     /// Cleans up the containers that hushwire has left, and deletes the `.leaving` file.
-    fn finish_leaving(&self, left: [Option<Netns>; 2], followed: Option<&Netns>) {
-        for netns in left {
-            self.clean_up(netns.as_ref(), followed);
+    fn finish_leaving(&self, previous: [Option<Netns>; 2], current: Option<&Netns>) {
+        for netns in previous {
+            self.remove_stale_firewall(netns.as_ref(), current);
         }
         // Ignore errors: the file usually does not exist.
-        let _ = fs::remove_file(state_file(&self.config.path, LEAVING));
+        let _ = fs::remove_file(state_file(&self.config.path, LEAVING_SUFFIX));
     }
 
     /// Removes the firewall table from a container that hushwire has left, where `strict` would go
@@ -297,14 +298,15 @@ impl Host {
     ///
     /// `followed` is the namespace that hushwire follows now. It may be the same container under
     /// another selector.
-    fn clean_up(&self, left: Option<&Netns>, followed: Option<&Netns>) {
-        if left == followed {
+    fn remove_stale_firewall(&self, previous: Option<&Netns>, current: Option<&Netns>) {
+        if previous == current {
             return;
         }
-        let Some(container) = left.and_then(engine::namespace) else { return };
+        let Some(container) = previous.and_then(engine::namespace) else { return };
         let Ok(own) = Namespace::open(Path::new(crate::sys::namespace::OWN)) else { return };
-        let in_use = followed.and_then(engine::namespace);
-        if own.is(&container) || in_use.is_some_and(|namespace| namespace.is(&container)) {
+        let current_namespace = current.and_then(engine::namespace);
+        if own.is(&container) || current_namespace.is_some_and(|namespace| namespace.is(&container))
+        {
             return;
         }
 
@@ -317,17 +319,17 @@ impl Host {
 /// Returns the container that a killed command was about to leave, for the service with this
 /// configuration file.
 pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
-    Netns::parse(&fs::read_to_string(state_file(config, LEAVING)).ok()?, socket).ok()
+    Netns::parse(&fs::read_to_string(state_file(config, LEAVING_SUFFIX)).ok()?, socket).ok()
 }
 
 fn record_leaving(transaction: &mut Transaction<'_>, netns: Option<&Netns>) -> io::Result<()> {
     let Some(netns) = netns else { return Ok(()) };
-    let path = transaction.state_file(LEAVING);
+    let path = transaction.state_file(LEAVING_SUFFIX);
     transaction.write(&path, netns.to_string().as_bytes(), 0o644).map(drop)
 }
 
 /// Returns true if hushwire runs with this namespace and reports no problem with its files.
-fn has_loaded(status: &DaemonState, netns: Option<&Netns>) -> bool {
+fn has_loaded_files(status: &DaemonState, netns: Option<&Netns>) -> bool {
     status.interface.netns == netns.map(Netns::to_string)
         && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
 }
@@ -367,7 +369,7 @@ fn interface_problem(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
 /// Records whether this `attach` will enable the service, start it, or install the firewall table,
 /// so that `detach` can undo those steps.
 fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
-    let path = transaction.state_file(RECORD);
+    let path = transaction.state_file(UNDO_RECORD_SUFFIX);
     let before = fs::read_to_string(&path).unwrap_or_default();
     let was_stopped = will_start && !transaction.was_started();
     let steps = [

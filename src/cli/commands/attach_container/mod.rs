@@ -51,7 +51,7 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The warning after the lines to add to the container's definition. Operators run `attach` on all
 /// machines first, and the guides have further steps before the first deploy.
-const NOT_YET: &str = "Do not deploy that yet.";
+const DO_NOT_DEPLOY_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
     after the other, two minutes apart.";
 const MIGRATION_ORDER: &str =
@@ -85,9 +85,9 @@ pub(super) fn attach(
     let no_docker = |error| refusal(format_args!("{error}{}", rootless_note()));
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(no_docker)?;
     let found = docker.selected(&wanted.which).map_err(no_docker)?.map(AlertmanagerContainer::new);
-    let running = container::describe_running(&container::find_all(&docker).map_err(refusal)?);
+    let running_note = container::describe_running(&container::find_all(&docker).map_err(refusal)?);
     if !request.force {
-        refuse_unsafe_attach(&host, &wanted, found.as_ref(), running.as_deref())?;
+        refuse_unsafe_attach(&host, &wanted, found.as_ref(), running_note.as_deref())?;
     }
 
     let is_on_host = found.as_ref().is_some_and(|container| container.details.is_on_host_network());
@@ -111,8 +111,8 @@ pub(super) fn attach(
         if let Some(holder) = port_holder(container, config) {
             remark(format_args!("warning: {}: {}", holder.message(), holder.fix()));
         }
-    } else if let Some(running) = running {
-        text += &wrap::lines(&format!("{running}: if you meant that, attach it instead."));
+    } else if let Some(running_note) = running_note {
+        text += &wrap::lines(&format!("{running_note}: if you meant that, attach it instead."));
     }
     if request.no_restart
         && attached == Attached::Unchanged
@@ -249,9 +249,9 @@ fn config_path_for(target: &str) -> PathBuf {
         fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
     let mut configs =
         files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    let followed =
+    let followed_netns =
         |path: &Path| Netns::read_beside(path, socket).or_else(|| host::leaving(path, socket));
-    let found = configs.find(|path| wanted.is_some() && followed(path) == wanted);
+    let found = configs.find(|path| wanted.is_some() && followed_netns(path) == wanted);
     found.unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
 
@@ -270,7 +270,7 @@ fn refuse_unsafe_attach(
     host: &Host,
     wanted: &Container,
     found: Option<&AlertmanagerContainer>,
-    running: Option<&str>,
+    running_note: Option<&str>,
 ) -> Result<(), Failure> {
     let main_process = found
         .and_then(|container| container.details.pid())
@@ -280,7 +280,8 @@ fn refuse_unsafe_attach(
         main_process.is_some_and(|main| process.shares_netns(main))
             || is_on_host && process.is_in_this_namespace()
     };
-    let running = running.map(|running| format!(". {running}")).unwrap_or_default();
+    let running_note =
+        running_note.map(|running_note| format!(". {running_note}")).unwrap_or_default();
 
     let member = Member::find(&host.config)?.filter(|member| {
         member.needs_overlay || member.has_overlay_address || member.is_unresponsive
@@ -292,7 +293,7 @@ fn refuse_unsafe_attach(
         };
         return Err(refusal(format_args!(
             "{} uses the overlay, and {target} would take the interface away. A machine has one member: name its \
-             container, stop it first, or use --force{running}",
+             container, stop it first, or use --force{running_note}",
             member.process.describe()
         )));
     }
@@ -308,10 +309,11 @@ fn refuse_unsafe_attach(
         )));
     }
 
-    let inside: Vec<_> = live_cluster::processes().into_iter().filter(gets_interface).collect();
-    if !container.is_alertmanager() && (inside.is_empty() || is_on_host) {
+    let alertmanagers_inside: Vec<_> =
+        live_cluster::processes().into_iter().filter(gets_interface).collect();
+    if !container.is_alertmanager() && (alertmanagers_inside.is_empty() || is_on_host) {
         return Err(refusal(format_args!(
-            "container {name} runs no Alertmanager; if it will, use --force{running}"
+            "container {name} runs no Alertmanager; if it will, use --force{running_note}"
         )));
     }
 
@@ -324,7 +326,7 @@ fn refuse_unsafe_attach(
         !(has_moved && process.in_its_netns(has_strict) == Some(true))
             && LiveCluster::of(*process, &host.config).is_some()
     };
-    if host.config.is_strict() && inside.iter().any(would_be_cut_off) {
+    if host.config.is_strict() && alertmanagers_inside.iter().any(would_be_cut_off) {
         return Err(refusal(format_args!(
             "container {name} is in a live cluster, and strict would cut it off. Leave strict out of the file until \
              all members have moved: see \"Migrate a live cluster\" in {DOCKER_MIGRATION_PAGE}"
@@ -547,7 +549,7 @@ fn instructions(
     let machine = config.interface.machine.clone().unwrap_or_else(sys::host_name);
     let lines = additions.render(&machine, (!is_migrating).then(|| config.gossip_port()));
     let order = if is_migrating {
-        format!("{NOT_YET} {MIGRATION_ORDER}")
+        format!("{DO_NOT_DEPLOY_YET} {MIGRATION_ORDER}")
     } else {
         deploy_order(request, config, container)
     };
@@ -560,7 +562,8 @@ fn deploy_order(
     config: &Config,
     container: &AlertmanagerContainer,
 ) -> String {
-    let is_closed = container.flags().is_some_and(|flags| flags.gossip_port().is_none());
+    let is_gossip_port_closed =
+        container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
         "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
          \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"
@@ -568,18 +571,18 @@ fn deploy_order(
     match container.process.and_then(|process| LiveCluster::of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
             format!(
-                "{NOT_YET} {}",
+                "{DO_NOT_DEPLOY_YET} {}",
                 exception.advice(&shell::quote(request.target), &Deployment::Host)
             )
         }
         Some(LiveCluster { is_proxied: true, .. }) => {
             format!(
-                "{NOT_YET} It is in a live cluster. {ROLLING_RESTART} {}",
+                "{DO_NOT_DEPLOY_YET} It is in a live cluster. {ROLLING_RESTART} {}",
                 live_cluster::proxy_advice()
             )
         }
-        Some(_) => format!("{NOT_YET} It is in a live cluster. {ROLLING_RESTART}"),
-        None if is_closed || config.is_strict() => format!(
+        Some(_) => format!("{DO_NOT_DEPLOY_YET} It is in a live cluster. {ROLLING_RESTART}"),
+        None if is_gossip_port_closed || config.is_strict() => format!(
             "{new_cluster}\nA cluster that is on the overlay already can take this member at any time."
         ),
         // Give both procedures: the member is alone now, but may belong to a live cluster that
