@@ -39,7 +39,7 @@ pub(super) struct Block<'a> {
     pub(super) has_alertmanager: bool,
     allow: Option<Vec<Rule>>,
     /// True if the block has `persistent_keepalive`, which has no effect any more.
-    keepalive: bool,
+    has_keepalive: bool,
 }
 
 impl<'a> Block<'a> {
@@ -65,7 +65,7 @@ impl<'a> Block<'a> {
         }
 
         let preshared = Preshared::read(&mut section);
-        let keepalive =
+        let has_keepalive =
             section.read_legacy(KEEPALIVE, |value| number(value, 0..=u16::MAX)).is_some();
         let allow = section.list("allow", values::rule);
         let has_alertmanager = section.read("alertmanager", boolean).unwrap_or(true);
@@ -79,7 +79,7 @@ impl<'a> Block<'a> {
             allowed_ips: allowed_ips.unwrap_or_default(),
             preshared,
             has_alertmanager,
-            keepalive,
+            has_keepalive,
             allow: allow.map(|rules| rules.into_iter().map(|(_, rule)| rule).collect()),
         }
     }
@@ -197,7 +197,7 @@ fn check_duplicate_keys(blocks: &[Block<'_>]) {
 }
 
 fn warn_of_keepalive(blocks: &[Block<'_>]) {
-    if let Some(block) = blocks.iter().find(|block| block.keepalive) {
+    if let Some(block) = blocks.iter().find(|block| block.has_keepalive) {
         let warning = ValueError::new("every peer gets a keepalive each second anyway");
         block
             .section

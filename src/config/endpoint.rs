@@ -27,7 +27,7 @@ const NAT_HINT: &str = "leave the line out for a machine behind NAT";
 /// The prefix of a TCP endpoint.
 const TCP: &str = "tcp:";
 /// Values that templates render for an undefined variable.
-const UNSET: [&str; 4] = ["None", "undefined", "null", "nil"];
+const UNDEFINED_VALUES: [&str; 4] = ["None", "undefined", "null", "nil"];
 
 /// The underlay address or name of a machine, and its port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -63,8 +63,8 @@ impl PeerEndpoint {
     }
 
     /// Returns true if a template rendered the host name from an undefined variable.
-    fn is_unset(&self) -> bool {
-        matches!(&self.host, Host::Name(name) if UNSET.contains(&name.as_str()))
+    fn has_undefined_host(&self) -> bool {
+        matches!(&self.host, Host::Name(name) if UNDEFINED_VALUES.contains(&name.as_str()))
     }
 }
 
@@ -166,7 +166,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
 
     // Skip a host name such as `None` with a warning. It never resolves, but an error would reject
     // a file that version 0.2 has accepted.
-    for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.is_unset()) {
+    for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.has_undefined_host()) {
         let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
         section.warn_at(at, KEY, ValueError::new(problem).hint(NAT_HINT));
     }

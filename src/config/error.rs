@@ -10,11 +10,11 @@ use std::path::Path;
 use crate::text::wrap;
 
 /// The maximum number of characters that an error quotes from a value.
-const QUOTED_MAX: usize = 64;
+const MAX_QUOTED_CHARS: usize = 64;
 
 /// The maximum number of errors shown: a template can repeat the same error in the block of every
 /// machine.
-const SHOWN_MAX: usize = 20;
+const MAX_SHOWN_ERRORS: usize = 20;
 
 /// The label before a hint. Continuation lines are indented by its length.
 const HINT: &str = "  hint:    ";
@@ -120,20 +120,20 @@ impl<'a> Report<'a> {
         (before.matches('\n').count() + 1, line.chars().count() + 1)
     }
 
-    /// Returns the parsed value, or all errors if there are any. `read` may be `None` only if an
+    /// Returns the parsed value, or all errors if there are any. `value` may be `None` only if an
     /// error was reported.
-    pub(super) fn result<T>(&self, read: Option<T>) -> Result<T, Errors> {
+    pub(super) fn result<T>(&self, value: Option<T>) -> Result<T, Errors> {
         let errors = self.errors.take();
         if errors.is_empty()
-            && let Some(read) = read
+            && let Some(value) = value
         {
-            return Ok(read);
+            return Ok(value);
         }
 
         let count = match errors.len() {
             1 => "1 error".to_owned(),
-            count @ ..=SHOWN_MAX => format!("{count} errors"),
-            count => format!("the first {SHOWN_MAX} of {count} errors"),
+            count @ ..=MAX_SHOWN_ERRORS => format!("{count} errors"),
+            count => format!("the first {MAX_SHOWN_ERRORS} of {count} errors"),
         };
         Err(Errors(format!("{}\n{count}; nothing was changed", self.lines(errors).join("\n"))))
     }
@@ -143,12 +143,12 @@ impl<'a> Report<'a> {
         self.lines(self.warnings.take())
     }
 
-    /// Returns up to [`SHOWN_MAX`] messages in file order, each prefixed with its position.
+    /// Returns up to [`MAX_SHOWN_ERRORS`] messages in file order, each prefixed with its position.
     fn lines(&self, mut messages: Messages) -> Vec<String> {
         messages.sort_by_key(|(at, _)| at.unwrap_or(usize::MAX));
         messages
             .iter()
-            .take(SHOWN_MAX)
+            .take(MAX_SHOWN_ERRORS)
             .map(|(at, message)| self.with_position(*at, message))
             .collect()
     }
@@ -173,7 +173,7 @@ pub(super) fn printable(text: &str) -> String {
         return "(not shown)".to_owned();
     }
 
-    let short: String = text.chars().take(QUOTED_MAX).collect();
+    let short: String = text.chars().take(MAX_QUOTED_CHARS).collect();
     let rest = if short.len() < text.len() { "…" } else { "" };
     format!("{}{rest}", short.escape_debug())
 }
@@ -229,6 +229,6 @@ mod tests {
     #[test]
     fn control_characters_do_not_reach_the_terminal() {
         assert_eq!(quoted("a\u{1b}[31mb\n\u{202e}"), "\"a\\u{1b}[31mb\\n\\u{202e}\"");
-        assert_eq!(quoted(&"é".repeat(100)).chars().count(), QUOTED_MAX + 3);
+        assert_eq!(quoted(&"é".repeat(100)).chars().count(), MAX_QUOTED_CHARS + 3);
     }
 }

@@ -28,7 +28,7 @@ use crate::sys::file;
 use crate::tunnel::{KeyError, PresharedKey, PrivateKey, PublicKey};
 
 /// The maximum size of a key file, in bytes. A key and its newline take 45.
-const SIZE_MAX: usize = 4096;
+const MAX_KEY_FILE_LEN: usize = 4096;
 const CREATE_KEY_HINT: &str =
     "`hushwire init` creates the private key of this machine, `hushwire genpsk` a preshared key";
 
@@ -84,7 +84,7 @@ fn for_this_machine(
     deployment: &Deployment,
 ) -> Option<(Config, Keys)> {
     let (own, keys) = read_keys(&parsed, report.path, environment, deployment)?;
-    let Parsed { for_all, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
+    let Parsed { shared_config, interface, mut address, blocks, are_blocks_valid, .. } = parsed;
     let block = own.and_then(|own| blocks.get(own));
     let site = block.and_then(|block| read_site(block, &interface, report));
 
@@ -97,7 +97,7 @@ fn for_this_machine(
         check_address(&address, &interface, &blocks, own, &keys.private.public_key());
     }
 
-    let config = for_all?;
+    let config = shared_config?;
     if let Some(own) = own {
         blocks::check_own_endpoints(&blocks, own, config.interface.listen_port);
     }
@@ -267,13 +267,13 @@ fn load_key<K: FromStr<Err = KeyError>>(
     }
 
     let metadata = fs::metadata(&path).map_err(|error| {
-        let error = unreadable(&path, &error, hints);
-        let tried: Vec<_> =
+        let error = read_error(&path, &error, hints);
+        let tried_paths: Vec<_> =
             credentials(file, environment).map(|path| path.display().to_string()).collect();
-        if tried.is_empty() {
+        if tried_paths.is_empty() {
             error
         } else {
-            error.hint(format!("also tried {}", crate::text::list(tried)))
+            error.hint(format!("also tried {}", crate::text::list(tried_paths)))
         }
     })?;
 
@@ -296,7 +296,8 @@ pub(crate) fn read_key<K: FromStr<Err = KeyError>>(path: &Path) -> Result<K, Val
 }
 
 fn read_file<K: FromStr<Err = KeyError>>(path: &Path, hints: Hints<'_>) -> Result<K, ValueError> {
-    let text = file::read(path, SIZE_MAX).map_err(|error| unreadable(path, &error, hints))?;
+    let text =
+        file::read(path, MAX_KEY_FILE_LEN).map_err(|error| read_error(path, &error, hints))?;
     let text = decode_key(text);
     let text = str::from_utf8(text.trim_ascii()).map_err(|_| KeyError::Encoding);
     text.and_then(str::parse).map_err(|error| {
@@ -322,7 +323,7 @@ pub(crate) fn decode_key(mut text: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     text
 }
 
-fn unreadable(path: &Path, error: &io::Error, hints: Hints<'_>) -> ValueError {
+fn read_error(path: &Path, error: &io::Error, hints: Hints<'_>) -> ValueError {
     let cannot_read = ValueError::new(format!("{} cannot be read: {error}", path.display()));
     match (error.kind(), hints.unreadable) {
         (io::ErrorKind::NotFound, _) => {

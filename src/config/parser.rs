@@ -96,7 +96,7 @@ pub(crate) fn parse_for_all(text: &str, path: &Path) -> Result<Config, Errors> {
     let report = Report::new(path, &shared);
     let document = document(&shared, &report)?;
 
-    let config = report.result(read_document(text, &document, &report).for_all)?;
+    let config = report.result(read_document(text, &document, &report).shared_config)?;
     Ok(Config { warnings: report.warnings(), ..config })
 }
 
@@ -118,7 +118,7 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
 /// The values that were read from a file. An invalid value is reported, and then treated as absent.
 pub(super) struct Parsed<'a> {
     /// The configuration for all machines, without its warnings. `None` only after an error.
-    pub(super) for_all: Option<Config>,
+    pub(super) shared_config: Option<Config>,
     pub(super) interface: Section<'a>,
     pub(super) key_files: InterfaceKeyFiles,
     /// The addresses in `[interface]`, each with its byte offset in the file.
@@ -204,7 +204,7 @@ pub(super) fn read_document<'a>(
     }
 
     let peers: Option<_> = blocks.iter().map(Block::peer).collect();
-    let for_all = peers.map(|peers| Config {
+    let shared_config = peers.map(|peers| Config {
         path: report.path.to_owned(),
         interface,
         peers,
@@ -220,7 +220,14 @@ pub(super) fn read_document<'a>(
         warnings: Vec::new(),
         settings_hash: settings_hash::compute(document),
     });
-    Parsed { for_all, interface: section, key_files: files, address, blocks, are_blocks_valid }
+    Parsed {
+        shared_config,
+        interface: section,
+        key_files: files,
+        address,
+        blocks,
+        are_blocks_valid,
+    }
 }
 
 fn key_files(interface_files: &InterfaceKeyFiles, blocks: &[Block<'_>]) -> KeyFiles {
@@ -246,10 +253,10 @@ fn filter(section: &mut Section<'_>, blocks: &[Block<'_>]) -> (Option<Vec<Rule>>
     for (at, network) in &networks {
         // `network` must not contain an endpoint, or the firewall would drop the tunnel's own
         // datagrams.
-        let inside = blocks
+        let block_inside = blocks
             .iter()
             .find(|block| block.endpoint_addresses().any(|address| network.contains(&address)));
-        if let Some(block) = inside {
+        if let Some(block) = block_inside {
             let problem = format!("{network} contains the endpoint of {block}");
             let error = ValueError::new(problem).allowed("a network for overlay addresses alone");
             section.error_at(*at, "network", error);

@@ -22,14 +22,14 @@ impl Config {
     /// `self` must be the configuration for all machines, not narrowed to one. A text without any
     /// key revokes nothing, because an editor can leave an empty file when the disk is full.
     pub(crate) fn keys_missing_in(&self, text: &str) -> Revoked {
-        let present = keys(text);
-        if present.is_empty() {
+        let present_keys = keys(text);
+        if present_keys.is_empty() {
             return Revoked::new();
         }
 
         let all =
             self.peers.iter().flat_map(|peer| peer.other_key.into_iter().chain([peer.public_key]));
-        all.filter(|key| !present.contains(key)).collect()
+        all.filter(|key| !present_keys.contains(key)).collect()
     }
 
     /// Removes the revoked public keys. A peer with no key left is removed with its preshared key.

@@ -29,9 +29,9 @@ pub(super) struct Section<'a> {
     /// The byte offset of the section header in the file.
     at: Option<usize>,
     /// The keys that were read.
-    known: Vec<&'static str>,
+    known_keys: Vec<&'static str>,
     /// The legacy keys that were read. Errors do not suggest them.
-    legacy: Vec<&'static str>,
+    legacy_keys: Vec<&'static str>,
     report: &'a Report<'a>,
 }
 
@@ -39,11 +39,25 @@ impl<'a> Section<'a> {
     /// Opens the top level of the file.
     pub(super) fn root(table: &'a DeTable<'a>, report: &'a Report<'a>) -> Self {
         let name = "at the top level".to_owned();
-        Self { name, table: Some(table), at: None, known: Vec::new(), legacy: Vec::new(), report }
+        Self {
+            name,
+            table: Some(table),
+            at: None,
+            known_keys: Vec::new(),
+            legacy_keys: Vec::new(),
+            report,
+        }
     }
 
     fn open(&self, name: String, table: Option<&'a DeTable<'a>>, at: Option<usize>) -> Self {
-        Self { name, table, at, known: Vec::new(), legacy: Vec::new(), report: self.report }
+        Self {
+            name,
+            table,
+            at,
+            known_keys: Vec::new(),
+            legacy_keys: Vec::new(),
+            report: self.report,
+        }
     }
 
     /// Opens the section `[key]`.
@@ -90,7 +104,7 @@ impl<'a> Section<'a> {
         key: &'static str,
         read: impl FnOnce(&'a DeValue<'a>) -> Result<T, ValueError>,
     ) -> Option<T> {
-        self.known.push(key);
+        self.known_keys.push(key);
         self.value(key, read)
     }
 
@@ -100,7 +114,7 @@ impl<'a> Section<'a> {
         key: &'static str,
         read: impl FnOnce(&'a DeValue<'a>) -> Result<T, ValueError>,
     ) -> Option<T> {
-        self.legacy.push(key);
+        self.legacy_keys.push(key);
         self.value(key, read)
     }
 
@@ -202,9 +216,9 @@ impl<'a> Section<'a> {
         for key in self.table.into_iter().flat_map(|table| table.keys()) {
             let at = key.span().start;
             let key = key.get_ref().as_ref();
-            if !self.known.contains(&key) && !self.legacy.contains(&key) {
+            if !self.known_keys.contains(&key) && !self.legacy_keys.contains(&key) {
                 let error = ValueError::new(format!("unknown key {}", self.name));
-                let mut error = error.allowed(self.known.join(", "));
+                let mut error = error.allowed(self.known_keys.join(", "));
                 if let Some(hint) = self.hint(key) {
                     error = error.hint(hint);
                 }
@@ -226,7 +240,7 @@ impl<'a> Section<'a> {
             return Some(format!("write this line below {section}"));
         }
 
-        let meant = self.known.iter().find(|known| is_similar(key, known))?;
+        let meant = self.known_keys.iter().find(|known| is_similar(key, known))?;
         Some(format!("did you mean {meant}?"))
     }
 }

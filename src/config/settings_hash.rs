@@ -9,7 +9,7 @@ use super::text::{self, plain_value};
 
 /// The lists whose order has no effect. In other lists, such as endpoints, the first entry is
 /// preferred.
-const UNORDERED: [&str; 4] = ["allow", "network", "peer", "strict"];
+const UNORDERED_LISTS: [&str; 4] = ["allow", "network", "peer", "strict"];
 
 /// Returns the hash of a valid document.
 pub(super) fn compute(document: &DeTable<'_>) -> u64 {
@@ -22,7 +22,7 @@ fn table(section: &DeTable<'_>) -> String {
     for (key, value) in section {
         let key = key.get_ref().as_ref();
         let mut values = values(value.get_ref());
-        if UNORDERED.contains(&key) {
+        if UNORDERED_LISTS.contains(&key) {
             values.sort();
         }
         if values != ["{}"] {

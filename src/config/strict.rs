@@ -13,7 +13,7 @@ use super::section::{boolean, string};
 use super::text;
 
 /// The prefix of the lines that are hidden from version 0.3.
-const HIDDEN: &str = "#since-0.4# ";
+const HIDING_PREFIX: &str = "#since-0.4# ";
 
 /// The value of `strict`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,12 +70,12 @@ fn invalid(problem: String) -> ValueError {
 /// Returns a configuration with `strict` commented out. If `strict` is inside an inline table, the
 /// text is returned unchanged.
 pub(crate) fn hide(text: &str) -> String {
-    let Some(hidden) = lines_of_key(text) else { return text.to_owned() };
+    let Some(strict_lines) = lines_of_key(text) else { return text.to_owned() };
 
     let mut result = String::new();
     for (number, line) in text.split_inclusive('\n').enumerate() {
-        if hidden.contains(&number) {
-            result += HIDDEN;
+        if strict_lines.contains(&number) {
+            result += HIDING_PREFIX;
         }
         result += line;
     }
@@ -98,7 +98,9 @@ fn lines_of_key(text: &str) -> Option<RangeInclusive<usize>> {
 
 /// Undoes [`hide`].
 pub(crate) fn reveal(text: &str) -> String {
-    text.split_inclusive('\n').map(|line| line.strip_prefix(HIDDEN).unwrap_or(line)).collect()
+    text.split_inclusive('\n')
+        .map(|line| line.strip_prefix(HIDING_PREFIX).unwrap_or(line))
+        .collect()
 }
 
 #[cfg(test)]

@@ -32,13 +32,13 @@ pub(super) fn decode(bytes: &[u8]) -> String {
 pub(super) const OWN_NETNS: &str = "\n#: netns of this machine: ";
 
 /// Returns the part of a configuration that is the same on all machines.
-fn shared(text: &str) -> &str {
+fn shared_part(text: &str) -> &str {
     text.split_once(OWN_NETNS).map_or(text, |(shared, _)| shared)
 }
 
 /// Returns the shared configuration with invisible characters removed and look-alikes replaced.
 pub fn plain(text: &str) -> Cow<'_, str> {
-    let text = shared(text);
+    let text = shared_part(text);
     // Classic Mac OS ends lines with a bare `\r`.
     let has_cr_newlines = text.contains('\r') && !text.contains('\n');
     let is_fenced = text.trim_start().starts_with(FENCE);
@@ -68,7 +68,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 ///
 /// It has 48 bits, because Prometheus stores it as a floating-point number.
 pub(crate) fn hash(text: &str) -> u64 {
-    crate::text::fnv::hash64(shared(text)) & 0xffff_ffff_ffff
+    crate::text::fnv::hash64(shared_part(text)) & 0xffff_ffff_ffff
 }
 
 /// Returns a value with look-alikes replaced by ASCII, and nested quotes stripped.
