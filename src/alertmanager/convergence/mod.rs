@@ -62,7 +62,8 @@ pub(crate) struct Progress {
     pub(crate) is_complete: bool,
     /// The time until the next poll.
     pub(crate) pause: Duration,
-    /// The time for which a new member is configured not to notify.
+    /// The value of `--dispatch.start-delay`: how long a newly started member sends no
+    /// notifications.
     pub(crate) start_delay: Duration,
 }
 
@@ -70,7 +71,8 @@ pub(crate) struct Progress {
 struct Exchange {
     /// The member list of each member, in the order in which the members were given.
     results: Vec<Result<Alive, Error>>,
-    /// The silences and notifications that members lack; `None` unless all have sent their state.
+    /// The silences and notifications that members lack; `None` if any member has failed to send
+    /// its state.
     missing_entries: Option<Vec<String>>,
 }
 
@@ -173,8 +175,8 @@ impl Convergence {
         })
     }
 
-    /// Requests the state of all members, as often as their comparison needs. `now` is the Unix
-    /// time.
+    /// Requests the state of all members, and repeats the request if comparing the states takes
+    /// several passes. `now` is the Unix time.
     fn exchange(
         &mut self,
         members: &[Member],
@@ -239,8 +241,8 @@ impl Convergence {
         Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
     }
 
-    /// Names the members outside the overlay, unless the local Alertmanager listens on all
-    /// addresses, as in a migration.
+    /// Returns a message for each member outside the overlay. Returns no messages during a
+    /// migration, when `strict` is off and the local Alertmanager listens on all addresses.
     fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
         let gossip = observed.and_then(|observed| observed.gossip);
         if !self.config.is_strict() && gossip.is_some_and(|address| address.ip().is_unspecified()) {
@@ -332,7 +334,8 @@ fn local(address: SocketAddr, observed: &Observed) -> Local {
     Local { address, api, age: observed.process.and_then(|process| process.age()) }
 }
 
-/// Returns the timers of the local Alertmanager, which the others are assumed to share.
+/// Returns the timers of the local Alertmanager, and assumes that the other members use the same
+/// values.
 fn timers(observed: Option<&Observed>) -> Timers {
     let flag =
         |name, default| observed.and_then(|observed| observed.duration(name)).unwrap_or(default);

@@ -28,7 +28,7 @@ const SYN_TOS: u8 = 0x20;
 #[derive(Debug)]
 pub(super) enum Verdict {
     Passes,
-    /// TCP passes. The program that listens on the port does not respond to our datagram.
+    /// TCP passes. UDP may pass too, but the program on the port does not respond to our datagram.
     UdpUnknown,
     /// A probe has failed. The text says what was observed, as the start of a message.
     Blocked(String),
@@ -48,7 +48,8 @@ pub(crate) enum Response {
 pub(super) struct PortProbe {
     own: IpAddr,
     label: String,
-    /// How the local gossip port responds to a datagram. The peers probably have the same setup.
+    /// How the local gossip port responds to a datagram. The peers probably have the same setup, so
+    /// expect the same response from them. `None` if the local probe could not be set up.
     own_udp_response: Option<Response>,
 }
 
@@ -142,8 +143,8 @@ fn connect(own: IpAddr, to: SocketAddr, is_linux: bool) -> io::Result<Response> 
     }
     let port = socket.local_addr()?.port();
     // connect(2) returns the same error for a closed port and for most firewall rejections, so
-    // capture the response to tell them apart. That needs CAP_NET_RAW; without it, we rely on the
-    // daemon's probes.
+    // capture the response to tell them apart. Capturing needs CAP_NET_RAW. Without that
+    // capability, we rely on the daemon's probes to detect a firewall.
     let capture = Capture::start(own, to.ip()).ok();
 
     Ok(match net::connect(&socket, &to) {

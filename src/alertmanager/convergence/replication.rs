@@ -1,8 +1,8 @@
 //! Checks that every member has every silence and notification, in bounded memory.
 //!
-//! New entries are always in flight to some member. So a first pass records a baseline, and later
-//! passes check that each member has caught up with it. A state that exceeds [`MAX_ENTRIES`] is
-//! compared one key range at a time.
+//! New entries are always in flight to some member, so the states may never be equal at one moment.
+//! Instead, a first pass records a baseline, and later passes check that each member has caught up
+//! with it. A state that exceeds [`MAX_ENTRIES`] is compared one key range at a time.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -31,8 +31,8 @@ pub(super) struct Replication {
 impl Replication {
     /// Describes the entries that each member lacks at the Unix time `now`.
     ///
-    /// `pass` streams the entries of all members, and returns false if a request has failed. The
-    /// result is then `None`.
+    /// `pass` streams the entries of all members, and returns false if a request has failed. In
+    /// that case, this function returns `None`.
     pub(super) fn missing(
         &mut self,
         members: &[Member],
@@ -81,13 +81,13 @@ struct NewestVersion {
     kind: Kind,
 }
 
-/// Whether all members had identical entries, which saves the second pass.
+/// Whether all members had identical entries in the first pass. If so, no second pass is needed.
 enum Checksums {
     Equal,
     Different,
 }
 
-/// Numbers of entries, by kind and holder.
+/// Numbers of entries, by their kind and by the index of a member that has their newest version.
 type Counts = BTreeMap<(Kind, u16), usize>;
 
 impl Baseline {

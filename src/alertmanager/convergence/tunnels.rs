@@ -32,7 +32,7 @@ pub(crate) struct TunnelCheck {
     /// The cluster label, if the user has given one.
     label: Option<String>,
     reporters: Reporters,
-    /// The last verdict on each gossip address. Only blocked ones are probed again.
+    /// The last verdict on each gossip address. An address is probed again only if it was blocked.
     verdicts: BTreeMap<SocketAddr, Verdict>,
     /// The time since which no poll has found a fault.
     fault_free_since: Option<Instant>,
@@ -92,8 +92,8 @@ impl TunnelCheck {
             ));
         }
 
-        // Probe even if a firewall is reported. If the firewall has been opened since, the response
-        // lets both daemons notice that.
+        // Probe even if a firewall is reported. If the firewall has been opened since the report,
+        // the response to our probe shows both daemons that traffic passes again.
         self.probe(own.address, &status.interface.name, &targets);
         progress.missing = reported_faults(config, &cluster, &targets);
         if progress.missing.is_empty() {
@@ -209,8 +209,8 @@ fn targets<'a>(config: &Config, cluster: &'a Cluster) -> impl Iterator<Item = Ta
     })
 }
 
-/// Returns the faults that the machines report. If a machine reports its own firewall, only
-/// firewalls are returned, because the other faults are likely their symptoms.
+/// Returns the faults that the machines report. If a machine reports its own firewall, only the
+/// firewall faults are returned, because a firewall has probably caused the other faults.
 fn reported_faults(config: &Config, cluster: &Cluster, targets: &[Target<'_>]) -> Vec<String> {
     let is_own =
         |machine: &&Machine| machine.public_key.parse().ok() == config.interface.public_key;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use crate::alertmanager::flags::START_DELAY;
 use crate::alertmanager::memberlist::{Alive, Member};
 
-/// The seconds from when Alertmanager generates its name until it begins to settle, if it finds its
-/// peers at once.
+/// The seconds from when Alertmanager generates its name until it begins to settle, provided that
+/// it reaches its peers at once.
 const STARTUP_MARGIN: f64 = 1.0;
 /// A start time further in the future than this many seconds comes from a wrong clock.
 const MAX_CLOCK_SKEW: f64 = 60.0;
@@ -36,7 +36,8 @@ pub(super) enum Api {
 }
 
 impl Api {
-    /// Returns true if nothing has responded, so that Prometheus may be unable to send alerts.
+    /// Returns true if the API has not responded, in which case Prometheus may be unable to send
+    /// alerts.
     fn is_closed(self) -> bool {
         matches!(self, Self::Silent | Self::NotFound)
     }
@@ -116,8 +117,8 @@ impl Warmup {
         if local.is_some_and(|local| local.api.is_closed()) {
             self.api_closed_at = Some(now);
         }
-        // A member that fails to respond is forgotten, because it may restart under the same
-        // --cluster.peer-name.
+        // Forget when we first saw a member that fails to respond. It may be restarting, and with
+        // --cluster.peer-name, the new instance has the same name as the old one.
         self.first_seen
             .retain(|seen, _| lists.iter().any(|(member, _)| member.address == seen.address));
 

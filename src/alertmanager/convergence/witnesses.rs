@@ -2,8 +2,8 @@
 //! running.
 //!
 //! A witness's report can be lost or late, and a check must not pass just because one poll lacks
-//! it. But another WireGuard implementation, or a very distant machine, never reports in time. For
-//! such a witness, its Alertmanager's member list decides instead.
+//! it. But a witness never reports in time if it runs another WireGuard implementation, or is very
+//! far away. In that case, we go by the member list of the witness's Alertmanager.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use crate::health::cluster::{PeerReport, is_connecting};
 /// reported.
 const MAX_REQUESTS: u32 = 3;
 /// How many seconds a witness's tunnel to a machine must be down before that machine counts as
-/// powered off, even if its member is still listed. A stall or a restart takes less time.
+/// powered off, even if that machine's member is still listed. A stall or a restart takes less
+/// time.
 const POWERED_OFF_THRESHOLD: f64 = 10.0;
 
 /// Remembers across polls which machines send reports, by their public keys.
@@ -24,8 +25,8 @@ pub(super) struct Reporters {
 }
 
 impl Reporters {
-    /// Records the outcome of a request. Returns true if the report is missing, and a later request
-    /// may get it.
+    /// Records the outcome of a request. Returns true if the report is missing, and worth waiting
+    /// for: the machine has reported before, or has had fewer than [`MAX_REQUESTS`] requests.
     pub(super) fn should_wait_for(&mut self, key: &str, has_reported: bool) -> bool {
         if has_reported {
             self.reporting_machines.insert(key.to_owned());

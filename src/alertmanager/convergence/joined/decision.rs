@@ -18,12 +18,13 @@ use crate::health::status::PeerStatus;
 /// The reason for the check. It determines which obstacles are tolerated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Tolerates nothing.
+    /// For `hushwire wait --joined`: tolerates no obstacle.
     Wait,
-    /// Tolerates that `strict` blocks the local member, because the move fixes that.
+    /// Before the member moves to the overlay: tolerates that `strict` blocks the local member,
+    /// because the member is no longer blocked once it is on the overlay.
     BeforeMove,
-    /// Tolerates two members at the same position in the notification order. That resolves itself,
-    /// and a rollback would not speed it up.
+    /// Before `attach` decides on a rollback: tolerates two members at the same position in the
+    /// notification order. That resolves itself, and a rollback would not speed it up.
     BeforeRollback,
 }
 
@@ -33,7 +34,8 @@ pub(super) struct LocalFacts {
     pub(super) has_tls: bool,
     /// True if the member listens outside the overlay, where `strict` blocks it.
     pub(super) is_blocked: bool,
-    /// Each machine's report on its tunnels, or the error of that query.
+    /// Each machine's report on its tunnels, or the error from asking the local daemon for the
+    /// reports.
     pub(super) reports: Result<Cluster, String>,
 }
 
@@ -42,9 +44,9 @@ pub(super) struct LocalFacts {
 pub(super) struct Machines {
     /// The members that can be queried, beginning with this machine's member.
     pub(super) reachable: Vec<Member>,
-    /// For each machine without a member, what was observed there.
+    /// One message for each machine without a member, which says why the member counts as absent.
     absence_reasons: Vec<String>,
-    /// The absent machines whose tunnel is down, and which have sent no report.
+    /// The machines without a member whose tunnel is down, and which have sent no report.
     silent_peers: Vec<SilentPeer>,
     reports: Cluster,
 }
@@ -64,10 +66,11 @@ pub(super) struct MemberFacts {
     pub(super) responders: Vec<Responder>,
     /// The members whose gossip port has refused the connection.
     pub(super) closed_members: Vec<Member>,
-    /// An error message for each remaining member.
+    /// An error message for each member that has neither answered properly nor refused the
+    /// connection.
     pub(super) query_errors: Vec<String>,
-    /// The listed members that have answered a ping at the address that they advertise, but not on
-    /// the overlay.
+    /// The listed members that have not answered on the overlay, but have acknowledged a ping at
+    /// the address that they advertise.
     pub(super) live_elsewhere: Alive,
 }
 
@@ -79,8 +82,9 @@ pub(super) struct Judge {
     /// any member lists them. Otherwise the check would pass as soon as such a member missed one
     /// poll.
     out_of_reach: Alive,
-    /// The last poll's message about a running machine that this machine cannot reach. It fails the
-    /// next poll too, because a live member can briefly be a suspect, and so appear to be gone.
+    /// The last poll's message about a running machine that this machine cannot reach. The message
+    /// also fails the following poll, because a live member can briefly be a suspect, and so appear
+    /// to be gone.
     last_unreachable_message: Option<String>,
 }
 
@@ -128,7 +132,8 @@ impl Judge {
     ) -> Result<Joined, Obstacle> {
         let MemberFacts { responders, closed_members, query_errors, live_elsewhere } = members;
 
-        // The local member must answer. Any other must answer too, or refuse the connection.
+        // The local member must answer. Every other member must either answer or refuse the
+        // connection.
         let closed_local_member =
             closed_members.iter().find(|member| *member == machines.own()).cloned();
         if closed_local_member.is_some() || !query_errors.is_empty() {
@@ -141,7 +146,8 @@ impl Judge {
                 .map(|member| format!("on {}, nothing listens on {}", member.name, member.address)),
         );
 
-        // A move would leave a live member behind, or the cluster is split already.
+        // Fail if a live member does not answer on the overlay, because a member that moves there
+        // would lose contact with it. Also fail if the cluster is already split.
         let out_of_reach = self.update_out_of_reach(&responders, live_elsewhere);
         let splits = match responders.len() {
             // "No other member answers" would only repeat that the others are out of reach.
@@ -165,8 +171,9 @@ impl Judge {
             return Err(Obstacle::CutOff(message));
         }
 
-        // Wait for a member's previous instance to be dropped only if that member is on the
-        // overlay. Elsewhere, Alertmanager 0.25 can list a dead member forever.
+        // Wait for a restarted member's previous instance to leave the member lists only if that
+        // member is on the overlay. Outside the overlay, Alertmanager 0.25 can list a dead member
+        // forever.
         let has_moved = |responder: &Responder| config.is_in_overlay(responder.advertised().ip());
         if self.purpose != Purpose::BeforeRollback
             && let Some(cause) = shared_position_problem(&responders, has_moved)
@@ -175,8 +182,8 @@ impl Judge {
         }
 
         // Our own connections to the local gossip port pass even if a host firewall drops the
-        // peers' connections. Only the daemon's probe detects such a firewall, and its result can
-        // be newer than the reports.
+        // peers' connections. Only the daemon's probe detects such a firewall. Read the probe's
+        // result from the status, which can be newer than the machines' reports.
         if matches!(status.interface.gossip_port, GossipPort::Unknown | GossipPort::Dropped) {
             return Err(Obstacle::PortNotProbed { interface: status.interface.name.clone() });
         }
@@ -197,7 +204,8 @@ impl Judge {
         self.out_of_reach.iter().map(|(address, _)| *address).collect()
     }
 
-    /// Describes an unreachable machine that a witness has seen running in this poll or the last.
+    /// Returns a message about a machine that we cannot reach, but that another machine has seen
+    /// running in this poll or the previous one.
     fn find_unreachable_running_machine(
         &mut self,
         machines: &Machines,
@@ -227,8 +235,8 @@ impl SilentPeer {
         responders: &[Responder],
         config: &Config,
     ) -> Option<String> {
-        // Keep the listed members that may run on this machine. That includes all addresses outside
-        // the overlay, because we cannot map those to a machine.
+        // Keep the listed members that may run on the unreachable machine. That includes all
+        // addresses outside the overlay, because we cannot map those to a machine.
         let mut candidates = unanswered(responders);
         candidates.retain(|(address, _)| {
             *address == self.member.address || !config.is_in_overlay(address.ip())

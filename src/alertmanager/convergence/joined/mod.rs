@@ -5,8 +5,9 @@
 //! to the overlay by a restart, and rejoin through the tunnel.
 //!
 //! A member that `strict` blocks does not count as joined, although it still exchanges state
-//! through the tunnel now and then. This fails the check only on that member's own machine, because
-//! in a new cluster and during a repair, the other members stay blocked until their turn comes.
+//! through the tunnel now and then. A blocked member fails the check only on its own machine. In a
+//! new cluster and during a repair, members are restarted one at a time, so the others are still
+//! blocked when the first one is checked.
 //!
 //! This file gathers the facts. [`decision`] judges them without I/O, and [`obstacle`] has the
 //! message for each outcome.
@@ -52,7 +53,7 @@ pub(crate) struct Joined {
     pub(crate) others: Vec<String>,
     /// The machines whose member has not moved to the overlay yet, which may include this one.
     pub(crate) outside: BTreeSet<String>,
-    /// For each machine without a member, what was observed there.
+    /// One message for each machine without a member, which says why the member counts as absent.
     pub(crate) absent: Vec<String>,
 }
 
@@ -93,7 +94,8 @@ impl JoinCheck {
         Self { label: None, deployment: Deployment::Host, judge: Judge::new(Purpose::BeforeMove) }
     }
 
-    /// Returns the check that `attach` runs after the move, and whose failure causes a rollback.
+    /// Returns the check that `attach` runs after the local member has moved to the overlay. If the
+    /// check fails, `attach` rolls back.
     pub(crate) fn before_rollback() -> Self {
         Self { judge: Judge::new(Purpose::BeforeRollback), ..Self::before_move() }
     }
@@ -139,7 +141,8 @@ fn gather_local(
     status: &DaemonState,
 ) -> LocalFacts {
     let reports = match fetch_cluster(&status.interface.name) {
-        // An older daemon cannot query the other machines. Only the member lists count then.
+        // An older daemon cannot query the other machines. In that case, judge by the member lists
+        // alone.
         Err(ClientError::NotHushwire(_)) => Ok(Cluster::default()),
         reports => reports.map_err(|error| error.to_string()),
     };
@@ -177,8 +180,8 @@ fn gather_members(
         return facts;
     }
 
-    // During a migration, members suspect each other now and then. So add the members from the
-    // local API, which, unlike the gossip port, lists a suspect like any live member.
+    // During a migration, members suspect each other now and then. The gossip port does not list a
+    // suspect as alive, but the local API does. So add the API's members.
     if let (Ok(api), Some(local)) = (&observed.api, facts.responders.first_mut()) {
         local.listed.extend(api.members());
     }

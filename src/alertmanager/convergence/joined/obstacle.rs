@@ -33,9 +33,11 @@ pub(super) enum Obstacle {
         /// The live members that do not answer on the overlay.
         out_of_reach: Vec<SocketAddr>,
         splits: Vec<String>,
-        /// The machines without a member, which may explain the other two fields.
+        /// Why each machine without a member counts as absent. This may explain `out_of_reach` and
+        /// `splits`.
         absence_reasons: Vec<String>,
-        /// True if an absent machine is running, but its gossip port is closed on the overlay.
+        /// True if a machine without a member is running, but its gossip port is closed on the
+        /// overlay.
         is_any_closed: bool,
     },
     /// Another machine is running, but this machine cannot reach it.

@@ -134,7 +134,7 @@ pub(super) fn splits(responders: &[Responder]) -> Vec<String> {
 }
 
 /// Describes two members that have the same position in the notification order, and so would both
-/// notify. This happens if only one of them still lists the previous instance of a restarted
+/// notify. This happens if only one of the two still lists the previous instance of a restarted
 /// member.
 pub(super) fn shared_position_problem(
     members: &[Responder],
