@@ -16,8 +16,8 @@ use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
 use crate::alertmanager::systemd::{Service, systemctl};
 
-/// How many times to poll for the API of a restarted Alertmanager. The limit is high because, with
-/// its own flags, Alertmanager first waits 10 s for each absent peer.
+/// How many times to poll for the API of a restarted Alertmanager. The limit is high because,
+/// without the launcher's flags, Alertmanager first waits 10 s for each absent peer.
 const MAX_POLLS: usize = 1000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many different Alertmanager processes during one start indicate a crash loop. Two are
@@ -27,8 +27,8 @@ const CRASH_LOOP_THRESHOLD: usize = 3;
 /// The effect of a change on a service.
 pub(crate) enum Applied {
     Unchanged,
-    /// Alertmanager was restarted, and its API answers again. `gossip` is `None` if it runs without
-    /// a cluster, and `peers` is `None` if they were not checked.
+    /// Alertmanager was restarted, and its API answers again. `gossip` is `None` if Alertmanager
+    /// runs without a cluster. `peers` is `None` if we have not checked which peers have joined.
     Restarted {
         gossip: Option<SocketAddr>,
         peers: Option<Peers>,
@@ -43,8 +43,8 @@ pub(crate) enum Restart {
     No,
     /// Alertmanager must come up, and its gossip port must be closed or on the expected address.
     Yes,
-    /// Alertmanager must come up on the overlay. If any peer answers, it must also join at least
-    /// one.
+    /// Alertmanager must come up on the overlay. If any peer answers, Alertmanager must also join
+    /// at least one peer.
     OnOverlay,
     /// Alertmanager must come up on the overlay. The caller checks that it joins the cluster.
     IntoCluster,
@@ -52,7 +52,8 @@ pub(crate) enum Restart {
 
 /// Writes or deletes a service's [`record`], and restarts the service if it should be running.
 ///
-/// `verify` is the caller's own check after a restart. Its error causes a rollback too.
+/// `verify` is the caller's own check after a restart. An error from `verify` causes a rollback
+/// too.
 pub(crate) fn apply(
     service: &Service,
     mode: Option<Mode<'_>>,
@@ -66,8 +67,8 @@ pub(crate) fn apply(
         )));
     }
     if mode.is_some() && !service.obeys_record() {
-        // Install the launch script before we fail. Our advice is to call it from the wrapper,
-        // and the service may restart before the next `attach`.
+        // Install the launch script before we fail. The error advises calling the script from the
+        // wrapper, and the service may restart with the edited wrapper before `attach` runs again.
         record::install_launch_script().map_err(|error| write_error(name, mode, &error))?;
         return Err(io::Error::other(wrapper_advice(service)));
     }
@@ -136,11 +137,13 @@ pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
         && service.alertmanager().is_some_and(is_in_effect)
 }
 
-/// Returns the mode in which a service starts with its own cluster flags.
+/// Returns the mode in which a service starts with its own cluster flags; `None` if deleting the
+/// service's record achieves that.
 pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
     let is_wrapped = service.obeys_record() && !service.is_direct();
-    // In these cases, deleting the record is not enough. For example, Debian's drop-in would put a
-    // unit without cluster flags back on the overlay.
+    // For a wrapped service, or one that Debian's drop-in affects, deleting the record does not
+    // restore the service's own flags. For example, Debian's drop-in would put a unit without
+    // cluster flags back on the overlay.
     (is_wrapped || debian::is_automatic(service)).then_some(Mode::Unchanged)
 }
 
@@ -241,7 +244,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     }
 
     // Compare the commands without the program's directory. systemd expands a bare name to a path
-    // only in the first word, and our launch script now comes first.
+    // only in the first word, and in the wrapped command, the first words run our launch script.
     let words = |service: &Service| {
         let command = service.command();
         let program = command.first().and_then(|path| path.rsplit('/').next());
@@ -278,8 +281,8 @@ fn restart_and_verify(
 ) -> io::Result<Applied> {
     let name = service.name();
     if name == debian::UNIT {
-        // Delete the flags that Debian's drop-in has generated, if any. The drop-in writes them
-        // again if it still applies.
+        // Delete the flags that Debian's drop-in has generated, if any. If the drop-in still
+        // applies, it writes the flags again at the restart.
         let _ = std::fs::remove_file(debian::GENERATED);
     }
     service.restart()?;
@@ -419,8 +422,8 @@ pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
     service.process()?.flags().gossip_port()
 }
 
-/// Returns the Alertmanagers of this network namespace. If a unit is attached, containers without
-/// the launcher are omitted.
+/// Returns the Alertmanagers of this network namespace. If any unit is attached, that unit runs the
+/// member, so containers without the launcher are omitted.
 pub(crate) fn possible_members() -> Vec<Process> {
     let mut here: Vec<_> =
         discover::alertmanagers().filter(Process::is_in_this_namespace).collect();

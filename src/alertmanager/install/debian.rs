@@ -22,7 +22,8 @@ pub(crate) const GENERATED: &str = "/run/hushwire-alertmanager";
 /// address at the start of `$ARGS`.
 const MARKER: &str = "# With hushwire, its flags replace";
 
-/// Returns true if the drop-in gives a service the overlay's flags, unless a record supersedes it.
+/// Returns true if the drop-in gives a service the overlay's flags, or would do so if the service
+/// had no record.
 pub(crate) fn is_automatic(service: &Service) -> bool {
     service.name() == UNIT && (service.address_flag().is_none() || has_marker())
 }
@@ -31,7 +32,8 @@ fn has_marker() -> bool {
     fs::read_to_string(DEFAULTS).is_ok_and(|text| text.lines().any(|line| line.starts_with(MARKER)))
 }
 
-/// Writes `$ARGS` with these flags in front, unless the operator has set address flags.
+/// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
+/// set address flags.
 pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
     if has_marker() {
         let rest = args.strip_prefix(&format!("{LISTEN}="));

@@ -20,9 +20,9 @@ struct ParseError {
     problem: &'static str,
 }
 
-/// Removes the address flags from a file if its listen address is empty, or has the same host as
-/// `own_listen_flag`. Returns the removed flags and the path of the backup, or `None` if nothing
-/// was removed.
+/// Removes the address flags from a file if the listen address in the file is empty, or has the
+/// same host as `own_listen_flag`. Returns the removed flags and the path of the backup, or `None`
+/// if nothing was removed.
 pub(crate) fn remove_flags(
     path: &Path,
     own_listen_flag: &str,
@@ -72,7 +72,8 @@ fn without_flags(text: &str, own_listen_flag: &str) -> Result<(String, Vec<Strin
     let (flags, spans) = find_flags(text)?;
     let is_ours =
         |flag: &String| is_listen_flag(flag) && ["", host(own_listen_flag)].contains(&host(flag));
-    // An Alertmanager that listens elsewhere has a cluster of its own.
+    // Keep the flags of an Alertmanager that listens on another address: they belong to a cluster
+    // that does not use the overlay.
     if !flags.iter().any(is_ours) {
         return Ok((text.to_owned(), Vec::new()));
     }
@@ -159,8 +160,8 @@ fn flatten(words: Vec<Word>, all: &mut Vec<Word>) -> Result<(), Unclosed> {
     Ok(())
 }
 
-/// Returns the host in a flag, without the port that the operator may have chosen. `:9094` stays as
-/// it is.
+/// Returns the host in a flag, without the port that the operator may have chosen. A value without
+/// a host, such as `:9094`, is returned whole.
 fn host(flag: &str) -> &str {
     let (_, value) = flag.split_once(['=', ' ']).unwrap_or_default();
     value.rsplit_once(':').map(|(host, _)| host).filter(|host| !host.is_empty()).unwrap_or(value)

@@ -66,7 +66,8 @@ impl PortHolder {
     }
 }
 
-/// Returns true if a process with a socket on `port` may be the member, or forward to it.
+/// Returns true if a process with a socket on `port` may be the member, or may forward traffic to
+/// the member.
 ///
 /// This is for a caller that does not know which process is the member.
 pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16) -> bool {
@@ -82,8 +83,8 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
         return others.is_empty() && !live_cluster::processes().is_empty();
     }
 
-    // Without any Alertmanager, the member may be another program, such as Grafana. It must have
-    // the port for both TCP and UDP.
+    // Without any Alertmanager, the member may be another program, such as Grafana. Such a program
+    // must have the port for both TCP and UDP.
     let own = || listeners.iter().filter(|listener| listener.process == Some(process));
     let has =
         |is_tcp| own().any(|listener| listener.address.port() == port && listener.is_tcp == is_tcp);

@@ -65,13 +65,14 @@ impl Plan {
         Self { addresses, ..plan }
     }
 
-    /// Returns the runtime and ID of each container that the launcher has put on the overlay. After
-    /// a restart, its Alertmanager will run alone.
+    /// Returns the runtime and ID of each container that the launcher has put on the overlay. Once
+    /// such a container restarts, its Alertmanager will run alone.
     ///
-    /// Call it after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto the
-    /// overlay.
+    /// Call this after [`unpublish`]. Until then, a launcher can still move its Alertmanager onto
+    /// the overlay.
     pub(crate) fn containers(&self) -> BTreeSet<(&'static str, String)> {
-        // Give a launcher that has just read its membership time to exec Alertmanager.
+        // A launcher may have read its membership just before the file was deleted. Give that
+        // launcher time to exec Alertmanager.
         sleep(EXEC_MARGIN);
         on_overlay(&self.addresses).filter_map(launching_container).collect()
     }
@@ -118,8 +119,9 @@ impl Plan {
         } else if obeys_record
             && service.process().is_some_and(|process| is_on_overlay(&process, addresses))
         {
-            // Alertmanager runs on the overlay, but the service's files do not show it. Either they
-            // have changed since the start, or the flags come from a file that we do not scan.
+            // Alertmanager runs on the overlay, but the service's files do not show it. Either the
+            // files have changed since the start, or the flags come from a file that we do not
+            // scan.
             let files_have_changed = has_lost_flags || service.address_flag().is_some();
             self.services.push((
                 service,
@@ -161,13 +163,14 @@ pub(crate) fn unpublish() -> io::Result<()> {
     files_in(STATE_DIRECTORY, "member").try_for_each(fs::remove_file)
 }
 
-/// Returns the overlay addresses of all configurations, including the last good ones.
+/// Returns the overlay addresses of all configurations, including the daemon's copies of the last
+/// good configurations.
 pub(crate) fn overlay_addresses() -> BTreeSet<IpAddr> {
     let files = files_in(CONFIG_DIRECTORY, "toml").chain(files_in(STATE_DIRECTORY, "toml"));
     let mut addresses = BTreeSet::new();
     for path in files {
-        // Skip invalid files. The overlay never ran with one, and the last good copy has the
-        // addresses that it did use.
+        // Skip invalid files. The overlay never ran with an invalid file, and the last good
+        // configuration has the addresses that the overlay did use.
         let Ok(config) = config::load_for_all(&path) else { continue };
         let own = config.interface.address.iter().copied();
         addresses.extend(config.single_addresses().chain(own).map(|address| address.addr()));
@@ -201,8 +204,8 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
     process.may_gossip() && process.flags().addresses().iter().any(|flag| mentions(flag, addresses))
 }
 
-/// Returns the fix for a line that keeps a service from starting after the uninstall, whatever its
-/// record says.
+/// Returns the fix for a line that keeps a service from starting after the uninstall, whatever the
+/// service's record says.
 fn line_fix(line: &str, addresses: &BTreeSet<IpAddr>) -> Option<&'static str> {
     if web_address_in(line).is_some_and(|web| mentions(web, addresses)) {
         Some("Give its API an address outside the overlay.")
@@ -235,7 +238,8 @@ fn requires_binary(line: &str) -> bool {
 
     let words: Vec<_> = line.split_whitespace().collect();
     let is_call = |pair: &[&str]| {
-        // The exit status of a substitution within an argument list is ignored.
+        // A shell ignores the exit status of a command substitution within an argument list, so a
+        // missing binary does not fail the line.
         let is_argument = pair[0].trim_start_matches('"').starts_with(['$', '`']);
         pair[0].ends_with("hushwire")
             && !is_argument

@@ -11,7 +11,7 @@ use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::observed::Observed;
 
 /// How many times to poll while a peer answers but has not joined. This must outlast the 10 s after
-/// which Alertmanager retries by default.
+/// which Alertmanager retries a failed join by default.
 const JOIN_POLLS: usize = 24;
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// An Alertmanager whose API answers, if only to ask for TLS or a password.
 pub(crate) struct Started {
     process: Process,
-    /// The address of its gossip port; `None` if that is closed.
+    /// The address of Alertmanager's gossip port; `None` if the port is closed.
     pub(crate) gossip: Option<SocketAddr>,
 }
 
