@@ -15,8 +15,8 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 const ATTACH_ADVICE: &str = "On the host, run `hushwire attach docker:NAME` with the name of this container, or else \
     `hushwire doctor`. Without the package, use `hushwire run` in place of `hushwire exec`, or start your sidecar";
 
-/// Returns why a container has no overlay, and the fix; `None` outside a container, or if it has
-/// its address. `wait` is the launcher's `--wait`.
+/// Returns why a container has no overlay, and the fix; `None` outside a container, or if the
+/// container has its overlay address. `wait` is the launcher's `--wait`.
 pub(super) fn missing_overlay(
     sources: &Sources,
     deployment: &Deployment,

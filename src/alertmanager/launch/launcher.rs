@@ -85,8 +85,8 @@ impl Launcher {
         }
     }
 
-    /// Returns the command as a shell line, and warnings if it would not put Alertmanager on the
-    /// overlay now.
+    /// Returns the command as a shell line, and warnings if the command would not put Alertmanager
+    /// on the overlay now.
     pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
         let membership = self.sources.find();
         let mut words = vec![self.program().to_owned()];
@@ -172,9 +172,10 @@ impl Launcher {
 
         let _leave_opt_out_socket =
             membership.and_then(|membership| self.turn_leave_off(membership));
-        // Tell the firewall table that the member is starting, so that it resets connections to
-        // unreachable peers. `protects` rules out an older version's table, which would let the
-        // signal's datagram through to the gossip port.
+        // Signal to the firewall table that the member is starting, so that the table resets
+        // connections to unreachable peers. Send the signal only if `protects` recognizes the
+        // table: an older version's table would let the signal's datagram through to the gossip
+        // port.
         if let Some(membership) = membership
             && is_overlay_ready
             && self.survives_connection_reset()
@@ -189,7 +190,8 @@ impl Launcher {
         supervisor::run(&mut command, membership, signals, || self.is_overlay_ready())
     }
 
-    /// Returns the arguments of the program. Without a membership, Alertmanager runs alone.
+    /// Returns the arguments to pass to [`Self::program`]. Without a membership, Alertmanager runs
+    /// alone.
     fn arguments(&self, membership: Option<&Membership>, step: Option<Migration>) -> Vec<OsString> {
         let Invocation { prefix, flags, .. } = &self.invocation;
         let flags = match membership.and_then(|membership| membership.name.as_ref()) {
@@ -204,8 +206,9 @@ impl Launcher {
         [&prefix[1..], &flags.with_addresses(&flags.addresses())].concat()
     }
 
-    /// Returns why the flags or the configuration rule out the requested migration step. The check
-    /// is skipped if a wrapper prevents adding flags, because that case has its own warning.
+    /// Returns why the flags or the configuration rule out the requested migration step. If a
+    /// wrapper prevents adding flags, returns `None` at once, because that case has its own
+    /// warning.
     fn refusal(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
         if self.why_not_add_flags().is_some() {
             return None;
@@ -213,8 +216,9 @@ impl Launcher {
         migration_guard::check_settings(self.migration?, &self.invocation, membership)
     }
 
-    /// Returns why the gossip port, or the other members, are not ready for the step. A running
-    /// Alertmanager would skew these checks.
+    /// Returns why the gossip port, or the other members, are not ready for the step. Call this
+    /// only before the local Alertmanager starts, or it would hold the port and count as a running
+    /// member.
     fn refusal_at_start(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
         let step = self.migration.filter(|_| self.why_not_add_flags().is_none())?;
         let membership = membership.as_ref().ok()?;
@@ -260,8 +264,8 @@ impl Launcher {
 
     /// Returns true if Alertmanager is known to retry a failed join before it sends notifications.
     ///
-    /// Only then may the firewall table reset its connections. The table goes by a timer alone, so
-    /// if Alertmanager starts slowly, it also resets connections to healthy peers.
+    /// The firewall table may reset Alertmanager's connections only if this holds. The table resets
+    /// connections by a timer alone, so after a slow start it also resets those to healthy peers.
     fn survives_connection_reset(&self) -> bool {
         let Invocation { flags, wrapper, .. } = &self.invocation;
         self.adds_timers && wrapper.is_none() && timers::reconnects_at_once(flags)
@@ -305,7 +309,7 @@ impl Launcher {
         cluster_flags
     }
 
-    /// Returns the membership if Alertmanager can safely start with it, else the reason.
+    /// Returns the membership if Alertmanager can safely start with it. The error says why not.
     fn check(&self) -> Result<Membership, String> {
         let membership = self.sources.find().map_err(|problem| {
             let awaits_tunnel = self.deployment.is_run() && self.sources.is_unpublished();
@@ -325,12 +329,14 @@ impl Launcher {
         Ok(membership)
     }
 
-    /// Returns true if Alertmanager can start on the overlay, and its interface exists.
+    /// Returns true if Alertmanager can start on the overlay, and an interface has the member's
+    /// address.
     fn is_overlay_ready(&self) -> bool {
         self.check().is_ok_and(|membership| membership.is_assigned())
     }
 
-    /// Returns the command without its arguments, to exec it or to run it as a child.
+    /// Returns the command without its arguments. `is_child` is true if the launcher will spawn the
+    /// command, and false if it will exec the command.
     fn command(&self, is_child: bool, signals: &Blocked) -> Command {
         let mut command = Command::new(self.program());
         if is_child && self.is_socket_activated {
@@ -341,8 +347,8 @@ impl Launcher {
         }
 
         // Start Alertmanager with SIGHUP ignored. It installs its handler only after joining the
-        // cluster, so an earlier reload would kill it. Do not do this for a wrapper, because a
-        // shell cannot trap a signal that it inherits as ignored.
+        // cluster, so an earlier reload would kill it. Do not ignore SIGHUP for a wrapper, because
+        // a shell cannot trap a signal that it inherits as ignored.
         if self.invocation.wrapper.is_none() {
             signals::ignore_hangup_in(&mut command);
         }

@@ -21,7 +21,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(2500);
 pub(super) struct Refusal {
     pub(super) cause: String,
     pub(super) fix: String,
-    /// The step to take instead; with `None`, Alertmanager keeps its old flags.
+    /// The step to take instead of the refused one. `None` means that Alertmanager keeps its old
+    /// flags.
     pub(super) fallback_step: Option<Migration>,
 }
 
@@ -61,7 +62,8 @@ pub(super) fn check_settings(
     }
 
     // Alertmanager refuses a repeated flag, so we cannot add an advertise address if the wrapper
-    // sets one. Step 2 always adds it, and so does step 1 if the old flags name a specific address.
+    // sets one. Step 2 always adds an advertise address. Step 1 adds one if the old flags name a
+    // specific address.
     if flags.migrating(step, membership).iter().any(|flag| flag.starts_with(ADVERTISE))
         && let Some(place) = wrapper.as_ref().and_then(|wrapper| wrapper.place_of(ADVERTISE))
     {
@@ -82,8 +84,9 @@ pub(super) fn check_settings(
     None
 }
 
-/// Checks that the gossip port is free on all addresses, where both steps listen. Alertmanager
-/// would exit otherwise. Call this only before the local Alertmanager starts.
+/// Checks that the gossip port is free on all addresses. In both migration steps, Alertmanager
+/// listens on all addresses, and exits if the port is taken on any of them. Call this only before
+/// the local Alertmanager starts.
 pub(super) fn check_port(port: u16) -> Option<Refusal> {
     let is_taken = |ip: IpAddr| {
         let bound = UdpSocket::bind((ip, port)).and_then(|_| TcpListener::bind((ip, port)));
@@ -99,7 +102,7 @@ pub(super) fn check_port(port: u16) -> Option<Refusal> {
 }
 
 /// Checks that step 1 is done everywhere: each running member also answers on the overlay. Call
-/// this before the local Alertmanager starts, or it would be counted too.
+/// this before the local Alertmanager starts, or the local member would count as running too.
 pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refusal> {
     let mut on_overlay = find_running(&membership.peers, flags);
     if on_overlay.len() == membership.peers.len() {
@@ -132,8 +135,8 @@ pub(super) fn check_peers(flags: &Flags, membership: &Membership) -> Option<Refu
 fn count_running(flags: &Flags, on_overlay: &[(SocketAddr, Alive)]) -> usize {
     let at_old_address = find_running(&resolve(&flags.peers()), flags);
 
-    // Prefer the member lists to the flags. The flags may name a member twice or omit it, whereas a
-    // member list has each member once.
+    // Count by the member lists rather than by the `--cluster.peer` flags. The flags may name a
+    // member twice or omit it, whereas a member list has each member once.
     let mut listed = BTreeSet::new();
     for (_, alive) in at_old_address.iter().chain(on_overlay) {
         listed.extend(alive.iter().map(|(address, _)| *address));

@@ -2,8 +2,8 @@
 //!
 //! Alertmanager's configuration or templates may have become invalid since it read them. So we
 //! start a copy of the process, on free loopback ports. The copy must have no side effects: it has
-//! no peers, no storage and no event recorder, and gets no request for which it would export a
-//! trace.
+//! no peers, no storage and no event recorder, and we send it no request that would make it export
+//! a trace.
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
@@ -32,7 +32,8 @@ const FEATURES_FLAG: &str = "--enable-feature";
 /// to try it with clustering enabled.
 ///
 /// `process` is Alertmanager, or a program that has started it. `arguments`, if given, replace
-/// Alertmanager's current arguments. The result is also `None` if no copy can be started.
+/// Alertmanager's current arguments. The result is `None` if Alertmanager would start, and also if
+/// we cannot spawn the copy to find out.
 pub(crate) fn start_error(
     process: Process,
     arguments: Option<&[OsString]>,
@@ -50,7 +51,8 @@ pub(crate) fn start_error(
     // Ignore errors: a copy that is not killed here is killed when this process exits.
     let _ = copy.kill().and_then(|()| copy.wait());
 
-    // Ignore a failure to bind: Alertmanager's sandbox may allow only the original's ports.
+    // Ignore a failure to bind: Alertmanager's sandbox may allow only the ports of the running
+    // Alertmanager.
     error.filter(|error| !error.contains("bind: "))
 }
 
@@ -84,8 +86,9 @@ fn start_copy(
     Ok((kill_on_parent_exit(&mut command).spawn()?, api_address))
 }
 
-/// Returns the copy's error if it exits by itself. Returns `None` if its status or log cannot be
-/// read, because that does not show that a restart would fail.
+/// Returns the copy's error if it exits by itself. Returns `None` if the copy keeps running. Also
+/// returns `None` if the copy's status or log cannot be read, which does not prove that a restart
+/// would fail.
 fn wait_for_failure(copy: &mut Child, api_address: SocketAddr) -> Option<String> {
     for _ in 0..MAX_POLLS {
         sleep(POLL_INTERVAL);

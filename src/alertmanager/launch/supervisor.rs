@@ -2,7 +2,7 @@
 //! when the overlay is up.
 //!
 //! The operator has not asked for that restart. So the launcher first checks that Alertmanager
-//! would start again, and otherwise leaves it running.
+//! would start again, and leaves Alertmanager running if it would not.
 #![expect(clippy::disallowed_methods, reason = "the launcher measures its own timeouts")]
 
 use std::io;
@@ -19,14 +19,15 @@ use crate::alertmanager::observe::discover::Process;
 use crate::sys::kill_on_parent_exit;
 use crate::sys::signals::{self, Blocked};
 
-/// The signals that stop Alertmanager, and the others that the parent handles.
+/// The signals that stop Alertmanager, and the other signals that the launcher handles as
+/// Alertmanager's parent.
 pub(crate) const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 pub(crate) const OTHER_SIGNALS: [Signal; 4] =
     [Signal::HUP, Signal::USR1, Signal::USR2, Signal::CHILD];
 
 /// How often to check the overlay.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often to check whether an Alertmanager that could not start again has been fixed.
+/// How often to repeat a failed rehearsal, to see whether the operator has fixed the error.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for a signal once the overlay no longer needs polling.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);

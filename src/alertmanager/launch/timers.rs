@@ -47,7 +47,7 @@ fn flag(name: &str, value: Duration) -> String {
     }
 }
 
-/// Returns true unless the operator has set a longer reconnect interval than ours.
+/// Returns true unless the operator has set a reconnect interval above [`RECONNECT_INTERVAL`].
 pub(crate) fn reconnects_at_once(operator_flags: &Flags) -> bool {
     let name = "--cluster.reconnect-interval";
     operator_flags.value(name).is_none()

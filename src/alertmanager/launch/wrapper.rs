@@ -29,8 +29,8 @@ const MAX_FILE_LEN: u64 = 16 << 20;
 /// The size above which a file without a shebang counts as data, such as a log, and is not
 /// searched.
 const MAX_PLAIN_FILE_LEN: usize = 256 << 10;
-/// The prefixes of our own log lines, after `hushwire: `. The search skips these lines: they quote
-/// flags, and a wrapper may read the log of its last start.
+/// The prefixes of our own log lines, after `hushwire: `. The search for flags skips these lines:
+/// they quote flags, and a wrapper may read the log of its last start.
 const LOG_LINE_PREFIXES: [&str; 4] = ["Alertmanager ", "gossip may ", "migration step ", "the "];
 
 /// The environment in which the launcher's command runs.
@@ -45,7 +45,7 @@ pub(crate) struct Invocation {
     /// The words that the launcher leaves alone, from the program up to Alertmanager's binary.
     pub(crate) prefix: Vec<OsString>,
     pub(crate) flags: Flags,
-    /// Present if no word is Alertmanager's binary, or a script comes before it.
+    /// `Some` if no word is Alertmanager's binary, or if a script comes before the binary.
     pub(crate) wrapper: Option<Wrapper>,
 }
 
@@ -56,8 +56,8 @@ pub(crate) struct Wrapper {
     may_set_flags: bool,
     /// True if the wrapper would parse an added flag as one of its own options, and fail.
     refuses_flags: bool,
-    /// The error if the launcher cannot read a script. The script may still run, such as under
-    /// `sudo`.
+    /// The error if the launcher cannot read a script. The script may still run, for example as
+    /// another user under `sudo`.
     read_error: Option<String>,
     lines: Vec<Line>,
 }
@@ -103,11 +103,11 @@ impl Invocation {
 }
 
 impl Wrapper {
-    /// Returns the wrapper among the words in front of Alertmanager's binary; `None` for a plain
-    /// prefix.
+    /// Returns the wrapper among the words in front of Alertmanager's binary. Returns `None` if
+    /// those words are only a plain prefix, such as `nice`.
     ///
-    /// `binary` is the index of Alertmanager's binary in `command`. If it is `None`, one of the
-    /// words must start Alertmanager indirectly.
+    /// `binary` is the index of Alertmanager's binary in `command`. If no word is that binary, we
+    /// assume that the command starts Alertmanager indirectly, and so always return a wrapper.
     fn find(
         command: &[OsString],
         binary: Option<usize>,
@@ -245,7 +245,8 @@ impl Wrapper {
             let mut added = Vec::new();
             for (name, value) in variables.extract_if(.., |(name, _)| line.has_token(name)) {
                 let place = format!("the variable {}", name.to_string_lossy());
-                // One word at a time, so that a warning quotes no secret beside the flag.
+                // Add each word as its own line. A warning quotes the line with the flag, and the
+                // variable's other words may be secrets.
                 let value = value.to_string_lossy();
                 added.extend(value.split_whitespace().map(|word| Line::new(&place, word)));
             }
@@ -292,7 +293,7 @@ impl<'a> Word<'a> {
         let lines = read_lines(file, &self.path)?;
         let is_script = match lines.first().and_then(|line| line.text.strip_prefix("#!")) {
             // A file with only a shebang line is a script only if it names an interpreter.
-            // Otherwise it acts as a link, as in
+            // Otherwise the file is only an alias for a compiled program, as in
             // `#!/usr/bin/coreutils --coreutils-prog-shebang=env`.
             Some(shebang) if lines.len() == 1 => {
                 shebang.split(' ').map(Path::new).any(is_interpreter)
@@ -350,7 +351,7 @@ impl Line {
     }
 
     /// Returns the text files that this line executes or reads. Each file name is also looked up in
-    /// `directory`, because its path may contain a variable.
+    /// `directory`, because the path in the line may contain a variable that we cannot expand.
     fn included_files(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
         // Ignore everything after `>`: an output file may hold the flags of the last start.
         let code = self.text.split('>').next().unwrap_or_default();
@@ -418,7 +419,8 @@ fn is_file_reader(command: &str) -> bool {
     [".", "source", "cat"].contains(&command) || is_interpreter(Path::new(command))
 }
 
-/// Returns true for an `@file`, or a flag with a dot in its name.
+/// Returns true for a word that looks like an argument of Alertmanager: an `@file`, or a flag with
+/// a dot in its name.
 fn is_alertmanager_argument(word: &OsStr) -> bool {
     let word = word.to_string_lossy();
     let name = flag::name(&word);
