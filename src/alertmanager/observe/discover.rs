@@ -25,16 +25,16 @@ use crate::sys::parallel;
 /// The timeout for reading a process's `@file` arguments.
 const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how it
-/// was started.
+/// The variable in Alertmanager's environment that tells `doctor` and the package scripts how the
+/// launcher has started Alertmanager.
 pub(crate) const MODE_VARIABLE: &str = "HUSHWIRE_EXEC";
 /// The variable that tells `attach` why the launcher has started Alertmanager alone.
 pub(crate) const REASON_VARIABLE: &str = "HUSHWIRE_EXEC_REASON";
 /// The variable that tells `status` and `doctor` what to change if a wrapper has not passed the
 /// launcher's flags on to Alertmanager.
 pub(crate) const ADVICE_VARIABLE: &str = "HUSHWIRE_EXEC_ADVICE";
-/// The variable that tells `doctor` why the launcher refused a migration step. Its second line is
-/// the fix.
+/// The variable that tells `doctor` why the launcher refused a migration step. The second line of
+/// its value is the fix.
 pub(crate) const REFUSAL_VARIABLE: &str = "HUSHWIRE_EXEC_REFUSAL";
 
 /// A running process.
@@ -43,7 +43,7 @@ pub(crate) struct Process {
     pub(crate) pid: u32,
 }
 
-/// Returns all processes that this one can see.
+/// Returns all processes that the caller can see.
 pub(crate) fn processes() -> impl Iterator<Item = Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| Some(Process { pid: entry.file_name().to_str()?.parse().ok()? }))
@@ -215,7 +215,7 @@ impl Process {
             .unwrap_or_else(|| Flags::parse(&inline))
     }
 
-    /// Returns how the launcher has started the process; `None` without the launcher.
+    /// Returns how the launcher has started the process; `None` if the launcher has not started it.
     pub(crate) fn launch_mode(&self) -> Option<LaunchMode> {
         LaunchMode::parse(&self.variable(MODE_VARIABLE)?)
     }
@@ -260,7 +260,7 @@ impl Process {
         own.is_some() && own == other
     }
 
-    /// Runs `work` in the process's network namespace; `None` if it cannot be entered.
+    /// Runs `work` in the process's network namespace; `None` if the namespace cannot be entered.
     pub(crate) fn in_its_netns<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
         if self.is_in_this_namespace() {
             return Some(work());
@@ -268,7 +268,8 @@ impl Process {
         Namespace::open(&self.path("ns/net")).ok()?.inside(work).ok()
     }
 
-    /// Returns the path of the process's binary, which an upgrade may have replaced since.
+    /// Returns the path of the process's binary, even if an upgrade has replaced the file since the
+    /// process started.
     fn binary(&self) -> io::Result<PathBuf> {
         let link = fs::read_link(self.path("exe"))?.into_os_string();
         let path = link.as_bytes().strip_suffix(b" (deleted)").unwrap_or(link.as_bytes());

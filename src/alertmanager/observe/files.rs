@@ -45,8 +45,9 @@ impl MemberFiles {
 
     /// Opens one of the member's paths, without access to the contents.
     pub(crate) fn open(&self, path: &Path) -> Option<OwnedFd> {
-        // Root in a container may not follow the links of another user's process. But Alertmanager
-        // has inherited its root and working directory from the supervisor.
+        // Root in a container is not allowed to follow the `/proc` links of another user's process.
+        // So fall back to the supervisor's links: Alertmanager has inherited the supervisor's root
+        // and working directory.
         [self.member].into_iter().chain(self.supervisor).find_map(|process| {
             open(process.locate(path), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()
         })
@@ -64,7 +65,8 @@ impl MemberFiles {
         mount.split(' ').nth(3).map(String::from)
     }
 
-    /// Returns a flag's value or default; `None` if an `@file` that we cannot read may set it.
+    /// Returns a flag's value or default; `None` if we do not find the flag, but an `@file` that we
+    /// may be unable to read could set it.
     fn path_of(&self, flag: &str, default: &str, debian_default: &str) -> Option<PathBuf> {
         if let Some(value) = self.member.flags().value(flag) {
             return Some(value.into());

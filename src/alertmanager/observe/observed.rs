@@ -26,7 +26,7 @@ pub(crate) struct Observed {
     /// `None` if nothing listens, or if the process is hidden, as in another container.
     pub(crate) process: Option<Process>,
     pub(crate) flags: Option<Flags>,
-    /// The address of its gossip port; `None` if that is closed.
+    /// The address of Alertmanager's gossip port; `None` if the port is closed.
     pub(crate) gossip: Option<SocketAddr>,
     /// Alertmanager's API. An error's text completes the sentence "its API …", and its kind is
     /// `PermissionDenied` if the API requires a password or TLS.
@@ -92,13 +92,14 @@ impl Observed {
         self.api.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     }
 
-    /// Returns Alertmanager's cluster label, which is empty if it has none; `None` if its flags are
-    /// hidden.
+    /// Returns Alertmanager's cluster label, which is empty if no label is set. Returns `None` if
+    /// Alertmanager's flags are not visible.
     pub(crate) fn label(&self) -> Option<String> {
         self.flags.as_ref().map(Flags::label)
     }
 
-    /// Returns the value of a flag that is a duration; `None` if it is not set, or hidden.
+    /// Returns the value of a flag that is a duration; `None` if the flag is not set, or
+    /// Alertmanager's flags are not visible.
     pub(crate) fn duration(&self, name: &str) -> Option<Duration> {
         self.flags.as_ref()?.duration(name)
     }
@@ -134,8 +135,8 @@ fn gossip_port(process: Process, listeners: &[Listener]) -> Option<SocketAddr> {
     own().filter(|listener| listener.is_tcp).find(is_gossip).map(|listener| listener.address)
 }
 
-/// Returns the members outside the overlay, to which the others send plaintext unless `strict`
-/// blocks it.
+/// Returns the members outside the overlay, to which the other members send plaintext gossip unless
+/// `strict` blocks that gossip.
 pub(crate) fn strays<'a>(
     config: &Config,
     lists: impl IntoIterator<Item = &'a Alive>,

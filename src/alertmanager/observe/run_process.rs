@@ -28,7 +28,7 @@ pub(crate) struct RunProcess(Process);
 impl RunProcess {
     /// Returns the supervisor that uses a configuration file in this container, or on this host.
     pub(crate) fn find(config: &Path) -> Option<Self> {
-        // The paths are compared too, because the file may be missing.
+        // Compare the paths as well as the inodes, because a missing file has no inode.
         Self::all_here().find(|run| run.config() == config || run.uses(config))
     }
 
@@ -105,7 +105,7 @@ impl RunProcess {
         self.option("--config").map_or(DEFAULT_PATH.into(), PathBuf::from)
     }
 
-    /// Returns the value of one of its own options.
+    /// Returns the value of one of the supervisor's own options, which precede `--`.
     fn option(self, name: &str) -> Option<OsString> {
         let command = self.0.command();
         let options = command.split(|word| word == "--").next()?;
