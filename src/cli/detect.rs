@@ -50,7 +50,8 @@ fn is_tunnel_of_run(running: &Running) -> bool {
         return false;
     }
 
-    // The file may be a pipe, which only the command itself may read.
+    // Do not read the interface's name from a pipe. A pipe can be read only once, and the command
+    // itself needs its contents.
     let path = running.file.path();
     let is_pipe = path.exists() && !path.is_file();
     let interface = if is_pipe { running.interface.clone() } else { interface_name(running).ok() };

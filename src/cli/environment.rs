@@ -40,8 +40,8 @@ pub(super) fn pod() -> Option<Pod> {
     variable("KUBERNETES_SERVICE_HOST").map(|_| Pod::own(text("POD_NAMESPACE")))
 }
 
-/// Returns the directory that replaces `$CREDENTIALS_DIRECTORY` before systemd 247, if the unit has
-/// created it.
+/// Returns the directory with copies of the keys, if the unit has created it. It stands in for
+/// `$CREDENTIALS_DIRECTORY`, which systemd has only since version 247.
 fn key_copies() -> Option<PathBuf> {
     variable("HUSHWIRE_KEY_COPIES").map(PathBuf::from).filter(|copies| copies.exists())
 }

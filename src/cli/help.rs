@@ -1,5 +1,5 @@
-//! The list of commands in `hushwire --help`, grouped by task. clap itself has only one heading for
-//! them.
+//! The list of commands in `hushwire --help`, grouped by task. clap alone would list all commands
+//! under one heading.
 
 use clap::Subcommand;
 

@@ -121,7 +121,7 @@ impl Cli {
         let Some(name) = &self.name else { return Ok(self) };
         let hint = if self.foreground || for_device { None } else { mistyped::hint(name) };
         let message = match hint {
-            // After an option, clap reads a command as a name.
+            // If a command follows an option, clap parses the command as an interface name.
             _ if mistyped::is_command(name) => {
                 format!("'{name}' is a command, and cannot be the name of an interface")
             }

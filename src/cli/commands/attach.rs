@@ -211,14 +211,14 @@ fn plan_and_apply(
     let text = describe_attached(service, applied, joined, arguments.migrate, config);
     print_outcome(&wrap::lines(&text), has_changed, arguments.json, out)?;
 
-    // Do not warn about TLS with `--migrate`, which keeps the old transport for now.
+    // Do not warn about TLS with `--migrate`, because the member keeps its old transport for now.
     warn((!request.migrate).then(|| attach::tls_warning(service, plan.restart)).flatten());
     warn(running.and_then(|_| not_enabled_warning(path)));
     Ok(())
 }
 
-/// Waits until the request's precondition holds. Returns the facts, and the daemon's state if it is
-/// running.
+/// Waits until the request's precondition holds. Returns the facts for the plan, and the daemon's
+/// state, which is `None` if the daemon is stopped or its state is unknown.
 fn gather_facts(
     arguments: &AttachArgs,
     request: Request,
@@ -317,7 +317,7 @@ impl AttachArgs {
     }
 }
 
-/// Returns how to undo an earlier `attach`.
+/// Returns advice on how to undo an earlier `attach`.
 fn rollback_advice(service: &Service, config: &Config) -> String {
     let first = if config.is_strict() { "remove strict, and " } else { "" };
     format!(
@@ -393,7 +393,8 @@ fn refuse_blocked_migration(service: &Service, config: &Config) -> Result<(), Fa
     Ok(())
 }
 
-/// Reports another program on the gossip port. Fails if a restart could only end in a rollback.
+/// Warns if another program holds the gossip port. Fails instead if the restarted member could not
+/// bind the port, and would only be rolled back.
 fn check_gossip_port(
     service: &Service,
     config: &Config,
@@ -419,14 +420,15 @@ fn check_gossip_port(
 
     let problem = format!("{}: {}", holder.message(), holder.fix());
     match restart {
-        // Fail only if the holder is outside the service. If the service's flags were edited, its
-        // own restart may release the port.
+        // Fail only if the port's holder is outside the service. A holder inside the service may
+        // release the port in the restart, if the service's flags were edited.
         Restart::OnOverlay | Restart::IntoCluster
             if service.should_run() && !is_in_service(holder.process) =>
         {
             return Err(Failure::failed(format_args!("{problem}.\nNothing was changed.")));
         }
-        // In the quick restart, a proxy keeps the port until its member restarts.
+        // Do not warn about a proxy. In the quick restart procedure, a proxy is expected to keep
+        // the port until its member restarts.
         Restart::No if holder.is_proxy() => {}
         _ => warn(Some(problem)),
     }
@@ -520,8 +522,8 @@ fn load_service(choice: &UnitChoice) -> Result<Service, Failure> {
     // The operator may just have edited the unit.
     systemd::systemctl(&["daemon-reload"]).map_err(Failure::failed)?;
 
-    // Refuse a service without an Alertmanager. Its name is probably a mistake, and a record would
-    // make the generator wrap it anyway.
+    // Refuse a service without an Alertmanager, because the operator has probably named the wrong
+    // service. Once we write a record for it, our systemd generator would wrap it anyway.
     let service = attach::load_settled(&choice.unit).and_then(|service| {
         if service.may_run_alertmanager() || record::read(service.name()).is_some() {
             return Ok(service);

@@ -8,8 +8,8 @@ pub(super) struct Request {
     pub(super) force: bool,
     pub(super) migrate: bool,
     pub(super) no_restart: bool,
-    /// True if an earlier `attach` has begun the move. It may have been killed before it checked
-    /// the cluster.
+    /// True if an earlier `attach` has begun to move the service to the overlay. That command may
+    /// have been killed before it checked the cluster.
     pub(super) has_begun: bool,
 }
 
@@ -49,9 +49,10 @@ pub(super) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClusterCheck {
     None,
-    /// After the restart, the member must be in its cluster again, or it is rolled back.
+    /// After the restart, the member must be in its cluster again, or the change is rolled back.
     Rejoined,
-    /// After the restart, the members on the overlay must be one cluster, or it is rolled back.
+    /// After the restart, the members on the overlay must be one cluster, or the change is rolled
+    /// back.
     NotSplit,
     /// The members on the overlay must be one cluster, whether or not this member was restarted. An
     /// earlier command has moved the member, so a failure causes no rollback.
@@ -89,8 +90,8 @@ impl Request {
             Restart::Yes
         };
 
-        // A member with peer flags may be in a live cluster although it was alone just now.
-        // `strict` rules that out, because it blocks the old cluster's gossip.
+        // A member with peer flags may be in a live cluster although it was alone just now. Under
+        // `strict` it cannot be, because `strict` blocks the old cluster's gossip.
         let may_be_live = facts.has_peer_flags && !facts.is_strict;
         let cluster_check = if facts.is_in_live_cluster {
             ClusterCheck::Rejoined

@@ -110,9 +110,9 @@ pub(super) fn check_file(
     let running = Daemon { path: service_path, ..Daemon::of(&config) }.poll();
     let warnings = match &running {
         Ok(running) => host_warnings(&config, service_path, running.as_ref(), deployment),
-        // hushwire runs but does not respond. Skip the conflicts, because its own interface and
-        // ports would look like conflicts. Do not fail: the file is valid, and the caller may be
-        // about to restart hushwire.
+        // hushwire runs but does not respond. Do not look for conflicts with the machine, because
+        // hushwire's own interface and ports would look like conflicts. Do not fail either: the
+        // file is valid, and the caller may be about to restart hushwire.
         Err(error) => {
             let unchecked = format!("conflicts with this machine were not checked: {error}");
             [
@@ -160,8 +160,9 @@ fn validate(
     });
 
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    // Mention the fallback only if the file is at fault. If the last good copy fails too, the cause
-    // may be that this user cannot read the key, although the service can.
+    // Mention the fallback to the last good copy only if the file itself is at fault. If that copy
+    // fails to load too, the cause may be that this user cannot read the key, although the service
+    // can.
     if loaded.is_err()
         && let Some(copy) = last_known_good.read()
         && (is_invalid || parse(&copy, path, environment, deployment).is_ok())
@@ -192,8 +193,8 @@ fn validate(
     Ok(ValidConfig { config, keys, risks })
 }
 
-/// Prints the configuration warnings of `check`, for `reload`. The daemon itself reports conflicts
-/// with the machine, and files that it cannot read.
+/// Prints, during `reload`, the configuration warnings that `check` would print. Omits conflicts
+/// with the machine and unreadable files, because the daemon reports those itself.
 pub(super) fn print_config_warnings(
     config: &Config,
     environment: &Environment,
@@ -247,8 +248,8 @@ fn host_warnings(
     );
     warnings.extend(strict::scope_warning(config, deployment));
 
-    // Fall back to the daemon's warning. Once `strict` has cut a member off, the member lists no
-    // others, so no live cluster is found.
+    // If no live cluster is found, fall back to the daemon's warning. A member that `strict` has
+    // already cut off lists no other members, and so does not look like part of a live cluster.
     let cut_off = Warning::outside(Outside::CutOff, deployment);
     let is_cut_off = running.is_some_and(|running| running.warnings.contains(&cut_off));
     let cut_off = (is_cut_off && config.is_strict()).then_some(cut_off.text);
@@ -304,8 +305,8 @@ fn asymmetric_key_warning(
         .map(|file| read_preshared(file.as_deref(), config, environment, deployment))
         .collect();
 
-    // Compare the keys only if there are exactly two machines. With more, one file name may hold a
-    // different key on each machine, one per pair.
+    // Compare the keys only if there are exactly two machines. With more machines, each pair may
+    // have its own key, so the same file name may hold a different key on each machine.
     if let [Some(first), Some(second)] = &keys[..]
         && first != second
     {
@@ -342,7 +343,8 @@ fn asymmetric_key_warning(
 }
 
 /// Reads a preshared key, and ignores errors. The loader has already checked the keys that this
-/// machine needs, and the key in its own block may be missing.
+/// machine needs. The key file in this machine's own block is needed only on the peers, and may be
+/// missing here.
 fn read_preshared(
     file: Option<&Path>,
     config: &Config,
@@ -385,7 +387,7 @@ fn privilege_error(
 }
 
 /// Returns the path at which the service will read a configuration. A configuration from standard
-/// input is assumed to replace the default file, if both name the same interface.
+/// input is assumed to replace the default file, if it names the same interface as that file.
 fn service_config_path<'a>(path: &'a Path, config: &Config) -> &'a Path {
     let default_path = Path::new(DEFAULT_CONFIG);
     // A different interface name means that the input is for a second hushwire. If the default file
@@ -477,7 +479,8 @@ fn describe_filter(config: &Config, rules: Option<&[Rule]>) -> String {
     }
 }
 
-/// Returns the subnets that are blocked outside the tunnel, or the lines to add if there are none.
+/// Returns the row with the subnets that are blocked outside the tunnel. If the file sets no
+/// `network`, the row suggests the lines to add.
 fn describe_network(config: &Config) -> String {
     let mut text = String::new();
     let others = overlay::addresses_of_others(overlay::is_hushwires);

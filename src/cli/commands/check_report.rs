@@ -81,7 +81,8 @@ fn target<'a>(member: Option<&'a str>, config: &Config) -> Result<Target<'a>, Fa
 /// Returns the daemon's state: "stopped", "current" if it runs with the installed version, file and
 /// keys, and otherwise "outdated".
 ///
-/// Automation does not reload a "stopped" daemon, so that result must be certain.
+/// Automation does not reload a "stopped" daemon, so this returns an error if it is unsure whether
+/// the daemon is stopped.
 fn daemon_state(
     config: &Config,
     keys: &Keys,
@@ -97,8 +98,9 @@ fn daemon_state(
             Failure::failed(format_args!("the state of hushwire is unclear: {error}"))
         })?;
     let Some(running) = running else {
-        // No daemon answers. An active service has lost its control socket, and needs a restart. A
-        // service that keeps failing counts as stopped, because it reads the file at each attempt.
+        // No daemon answers. If the service is active nonetheless, it has lost its control socket,
+        // and needs a restart. A service that keeps failing counts as stopped: it needs no reload,
+        // because it reads the file at each attempt to start.
         return Ok(if is_unit_in(&["active", "reloading"]) { "outdated" } else { "stopped" });
     };
 
@@ -117,7 +119,7 @@ fn is_strict_in_force(config: &Config, environment: &Environment) -> bool {
         || matches!(overlay::installed_strict(&config.interface.name), Ok(Some(_)))
 }
 
-/// Returns true if `strict` names users, but not this one.
+/// Returns true if `strict` names users, and none of them has this uid.
 fn strict_omits_uid(strict: &Strict, uid: u32) -> bool {
     matches!(strict, Strict::Users(users) if users.iter().all(|user| accounts::uid(user) != Some(uid)))
 }

@@ -18,8 +18,8 @@ use crate::process::LastKnownGood;
 use crate::process::unit::Unit;
 use crate::tunnel::PublicKey;
 
-/// How long to wait for a slow hushwire to respond. After this time, systemd's watchdog restarts
-/// it.
+/// How long to wait for a slow hushwire to respond. If hushwire hangs for longer, systemd's
+/// watchdog restarts it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -69,8 +69,8 @@ impl<'a> Daemon<'a> {
 
     /// Queries the daemon once, for a caller that retries by itself or can do without the state.
     pub(super) fn poll(self) -> Result<Option<DaemonState>, ClientError> {
-        // The file may have renamed the interface, so also try the name in the last good
-        // configuration.
+        // The interface's name in the file may have changed since the daemon loaded it, so also try
+        // the name in the last good configuration.
         let previous_name = config::interface_name(LastKnownGood::of(self.path, None).path()).ok();
         let is_own = |name: &String| name == self.interface || Some(name) == previous_name.as_ref();
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = uapi::interfaces().partition(is_own);

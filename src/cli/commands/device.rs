@@ -20,7 +20,8 @@ pub struct DeviceEnvironment {
     pub foreground: bool,
     /// True if `WG_QUICK_USERSPACE_IMPLEMENTATION` is set: `wg-quick` has started the process.
     pub by_wg_quick: bool,
-    /// True if `LOG_LEVEL` asks for a log: standard error stays open in the background.
+    /// True if `LOG_LEVEL` asks for a log. Standard error then stays open in the background
+    /// process.
     pub keep_output: bool,
 }
 
@@ -31,7 +32,8 @@ impl DeviceEnvironment {
     }
 }
 
-/// Runs a bare device. In the background, returns when `wg` can configure it.
+/// Runs a bare device. If the device runs in the background, this returns as soon as `wg` can
+/// configure it.
 ///
 /// # Errors
 /// The device cannot be created, here or by the background process.

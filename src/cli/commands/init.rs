@@ -156,7 +156,8 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
-    // The service may get its key from a secret store, and would ignore a new one.
+    // Look for an existing key wherever the service would. If the service gets its key from a
+    // secret store, it would ignore a new key file.
     let name = Path::new("private.key");
     if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
         return reprint_block(&existing, arguments, out);
@@ -186,7 +187,8 @@ pub(super) fn run(
 
     let is_filter_omitted = !arguments.block_only && has_filter(config);
     let text = output(key.public_key(), arguments, !is_filter_omitted);
-    // Here a closed standard output is an error: without its block the key is of no use.
+    // Unlike in other commands, a closed standard output is an error here, because the key is of no
+    // use without its `[[peer]]` block.
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
         Failure::failed(format_args!(
             "cannot write to standard output: {error}; no key was written"
@@ -219,8 +221,8 @@ pub(super) fn run(
         notes += &comment(&format!("note: {note}"));
     }
     if let Some(warning) = strict_warning(arguments, &text, config, deployment) {
-        // This is only a note, because `strict` blocks nothing until hushwire starts with this
-        // file.
+        // Print this as a note instead of a warning, because `strict` blocks nothing until hushwire
+        // starts with this file.
         notes += &comment(&format!("note: {warning}"));
     }
 
@@ -244,8 +246,8 @@ fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Resu
     // Ignore errors here. The command fails anyway, and its message mentions the block only if the
     // block was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {
-        // Print `[filter]` even if this machine's file has that section, because the output is
-        // meant to replace that file.
+        // Print `[filter]` even if the configuration file here already has that section, because
+        // the output is meant to replace that file.
         let text = output(key.public_key(), arguments, true);
         out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
     });

@@ -132,8 +132,8 @@ impl Replica {
                 old_key.display()
             )));
         }
-        // A rotation needs the current key. Blocks that lack its public key would lock the running
-        // replica out.
+        // A rotation needs the current key. Without it, the printed blocks would lack the public
+        // key of the running replica, and lock that replica out.
         if site.rotate && !key.exists() {
             return Err(Failure::failed(format_args!(
                 "cannot rotate {}: it does not exist\n\

@@ -1,8 +1,8 @@
 //! Keeps a signal or a lost terminal from leaving `attach` or `detach` half done.
 //!
 //! Before the first change, a signal stops the command at once. After the first change, the command
-//! finishes or rolls back as usual, and reports which. Only then does it re-raise the signal, so
-//! that a shell loop over the machines stops too.
+//! finishes or rolls back as usual, and reports the outcome. Only then does it re-raise the signal,
+//! so that a shell loop over the machines stops too.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
@@ -73,8 +73,8 @@ pub(super) fn guarded(
             log(&text);
             Err(Failure::Failed(text))
         }
-        // Log the failure even without a signal. If an SSH connection has no terminal, we get no
-        // signal when it drops, and nobody sees the output.
+        // Log the failure even without a signal. When an SSH connection without a terminal drops,
+        // we get no signal, and nobody sees our output.
         (Err(Failure::Failed(text)), None, _) if state.is_changing => {
             log(&text);
             Err(Failure::Failed(text))
@@ -90,8 +90,9 @@ impl Guard {
     }
 
     fn start(name: &str) -> io::Result<Self> {
-        // Block the signals instead of handling them. Ctrl-C also reaches each `systemctl` that we
-        // run, and those processes inherit the signal mask.
+        // Block the signals instead of handling them, to protect our child processes too. Ctrl-C
+        // also reaches each `systemctl` that we run, and a child inherits the signal mask but no
+        // handler.
         let signals =
             Blocked::new(SIGNALS.into_iter().filter(|signal| !signals::is_ignored(*signal)))?;
         let state = State { signals, lock: None, is_changing: false, received_signal: None };
@@ -148,8 +149,8 @@ fn exit(outcome: &str, signal: Signal) -> ! {
     signals::exit_by_signal(signal)
 }
 
-/// Writes an outcome to the system log, since the terminal may be gone. Its prefix, `hushwire:`,
-/// becomes the tag.
+/// Writes an outcome to the system log, since the terminal may be gone. The outcome's prefix,
+/// `hushwire:`, becomes the syslog tag.
 fn log(outcome: &str) {
     // Syslog priority 12 means the facility `user` and the level `warning`.
     let line = format!("<12>{}", outcome.replace(char::is_control, " "));

@@ -66,7 +66,8 @@ pub(super) fn parent_directory(path: &Path) -> &Path {
 impl Drop for KeyFile {
     fn drop(&mut self) {
         if !self.keep {
-            // The command is already failing. If the file stays, the next run says that it exists.
+            // Ignore errors, because the command is already failing. If the file stays, the next
+            // run reports that the key file exists.
             let _ = std::fs::remove_file(&self.path);
         }
     }

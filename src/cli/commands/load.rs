@@ -22,8 +22,8 @@ pub(super) fn parse(
     loader::parse(text, path, &key_sources(path, environment, deployment), deployment)
 }
 
-/// Like [`parse`], but also tries keys next to the configuration. Alertmanager may need its flags
-/// at boot, before a secret store is mounted.
+/// Like [`parse`], but falls back to the keys next to the configuration. Alertmanager may need its
+/// cluster flags at boot, before a secret store is mounted.
 pub(super) fn parse_for_flags(
     text: &str,
     path: &Path,
@@ -57,8 +57,8 @@ fn key_sources(
     environment: &Environment,
     deployment: &Deployment,
 ) -> config::Environment {
-    // Skip the loader's check that the service can read the files, which applies only to a dynamic
-    // user.
+    // Skip the loader's check that the service can read the files. The loader runs that check only
+    // for a dynamic user, so clearing `is_dynamic` disables it.
     let without_access_check = |service| ServiceUser { is_dynamic: false, ..service };
     let service = service(configuration, deployment).map(without_access_check);
     config::Environment { service, ..environment.config.clone() }

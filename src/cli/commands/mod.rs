@@ -205,7 +205,7 @@ pub fn remark(text: impl std::fmt::Display) {
     let _ = io::stderr().write_all(journal::with_priority(Level::WARN, &text).as_bytes());
 }
 
-/// Prints the result of `attach`, whose lines are wrapped already.
+/// Prints the result of `attach`. The caller must have wrapped the lines of `text`.
 fn print_outcome(
     text: &str,
     has_changed: bool,
@@ -225,7 +225,7 @@ fn start_command(file: &Path) -> String {
     start_command_with_verb(file, "start")
 }
 
-/// Returns the command that also starts the service after each boot.
+/// Like [`start_command`], but the returned command also enables the service at boot.
 fn enable_command(file: &Path) -> String {
     start_command_with_verb(file, "enable --now")
 }
@@ -236,7 +236,8 @@ fn start_command_with_verb(file: &Path, verb: &str) -> String {
         None if file != Path::new(DEFAULT_CONFIG) => {
             format!("hushwire up --config {}", shell::quote(file))
         }
-        // systemctl shows no unit in a chroot, or to a user without D-Bus.
+        // In a chroot, or for a user without D-Bus, systemctl shows no unit even if one is
+        // installed.
         None if unit::is_installed() && !Unit::is_shown("hushwire") => {
             format!("systemctl {verb} hushwire")
         }
@@ -263,7 +264,8 @@ fn unreachable_failure(error: ClientError, running: &Running, deployment: &Deplo
     Failure::failed(format_args!("{error}{note}"))
 }
 
-/// Describes a stopped tunnel, in a deployment that has no command to start it.
+/// Describes a stopped tunnel, in a deployment where the operator has no command to start the
+/// tunnel. Returns `None` for any other error or deployment.
 fn describe_stopped(error: &ClientError, deployment: &Deployment) -> Option<String> {
     let ClientError::NotRunning { interface, .. } = error else { return None };
     let log_has_reason = Advice::StartTunnel.words(deployment, Machine::This)?;

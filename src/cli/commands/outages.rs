@@ -12,9 +12,9 @@ use crate::deployment::Deployment;
 use crate::health::outages::report::{OutageReport, Window};
 use crate::text::time::{self, TimeArg};
 
-/// The default of Alertmanager's `group_interval`, in seconds. A duplicate notification can come
-/// this long after the outage that caused it. The first notification can come equally long after
-/// the alert's `startsAt`.
+/// The default of Alertmanager's `group_interval`, in seconds. The window extends this far on both
+/// sides of the given time. A duplicate notification can come this long after the outage that
+/// caused it, and the first notification can come this long after the alert's `startsAt`.
 const GROUP_INTERVAL: u64 = 300;
 /// Extra seconds at the end of the window. The given time may be accurate only to the minute, and
 /// each further member notifies 15 s later (`--cluster.peer-timeout`).
@@ -34,7 +34,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
-    // A mistyped time is reported even if hushwire is not running.
+    // Parse the time first, so that a mistyped time is reported even if hushwire is not running.
     TimeArg::parse(given).map_err(invalid)?;
 
     let interface = interface_name(running)?;

@@ -83,8 +83,9 @@ fn check_restart(unit: &str, environment: &Environment) -> Result<(), Failure> {
         return Ok(());
     }
 
-    // The service reads copies of the keys, so the file mode of the originals does not matter to
-    // it. To get the same result, treat the configuration directory as the credentials directory.
+    // The service reads systemd's copies of the keys, so the file mode of the originals does not
+    // matter to it. Treat the configuration directory as the credentials directory, where the
+    // loader does not check the mode either.
     let mut environment = environment.clone();
     environment.config.credentials_directory = Some(uninstall::CONFIG_DIRECTORY.into());
     // If the copy fails too, report the file's errors, which are the ones to fix.
@@ -107,8 +108,9 @@ fn overlay_flags(environment: &Environment) -> Vec<String> {
         }
     };
 
-    // Make sure that the firewall table is installed. Alertmanager can bind its address before the
-    // interface exists, and would then gossip through the default route.
+    // Make sure that the firewall table is installed. Alertmanager can bind its overlay address
+    // before the interface exists, and without the table it would then gossip through the default
+    // route.
     let is_protected =
         Membership::of(&config).is_some_and(|membership| overlay::protects(membership.addresses()));
     if !is_protected

@@ -57,7 +57,7 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.running.file.path();
-    // The errors of the file are reported below.
+    // Ignore an error here: if the file is invalid, loading it below reports that.
     let interface = interface_name(&arguments.running).unwrap_or_default();
     let running = Daemon { path, interface: &interface }.state();
     let unit_with_new_key = Unit::find(path)
@@ -117,8 +117,8 @@ pub(super) fn run(
         ReloadOutcome::Refused(_) => &old_name,
     };
     if *name != old_name {
-        // `wg` needs a link to the renamed control socket. Inside the unit this fails, and the
-        // unit's next `ExecReload=` creates the link.
+        // `wg` needs a link to the renamed control socket. Ignore errors: if we run inside the
+        // unit, we cannot create the link, and the unit's next `ExecReload=` command creates it.
         let _ = hooks::link_service_sockets(Path::new("/"));
     }
     print_problems(name, &keys, deployment);
@@ -140,7 +140,8 @@ fn print_problems(interface: &str, keys: &Keys, deployment: &Deployment) {
     // shows them too.
     let Ok(status) = fetch_state(interface) else { return };
 
-    // Only the service has copies of the keys. Elsewhere, the tunnel reads the key file itself.
+    // systemd copies the key files when the service starts, so on a host a new key needs a restart.
+    // In other deployments, the tunnel reads the key file itself.
     if status.interface.public_key != keys.private.public_key().to_string() && deployment.is_host()
     {
         remark("hushwire: this machine has a new key, which requires `systemctl restart hushwire`");

@@ -30,13 +30,14 @@ use crate::text::{self, shell};
 /// How long to wait for a newly started tunnel to connect.
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A live cluster counts as gone if it has not been seen for this long when `TUNNEL_TIMEOUT`
-/// expires. During a shorter absence, its other members may only be restarting.
+/// expires. If it has been absent for less, its other members may only be restarting.
 const MIN_ABSENCE: Duration = Duration::from_secs(10);
 /// How long to wait for a restarted member to join. Alertmanager dials a missing peer again after
 /// 15 s at the latest.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the restarted member may run alone before it is rolled back. The rollback must finish
-/// within 10 s, because by then the member has settled and would notify on its own.
+/// within 10 s, because by then Alertmanager considers its gossip settled, and would send
+/// notifications on its own.
 const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits before it prints "still waiting".
 const ANNOUNCE_DELAY: Duration = Duration::from_secs(3);
@@ -48,8 +49,8 @@ const MEMBER_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const ISOLATION_CAUSES: &str =
     "its IPAddressDeny= and --cluster.peer-name, and firewall rules for its user";
 
-/// Checks once that this machine's member has joined. `config` must be this machine's
-/// configuration.
+/// Checks once that this machine's member has joined. `config` must be narrowed to this machine,
+/// unlike the `shared_config` of the other functions.
 pub(super) fn check_joined(
     check: &mut JoinCheck,
     config: &Config,
@@ -121,8 +122,8 @@ pub(super) fn wait_until_joined(unit: &str, shared_config: &Config) -> Result<Jo
     let mut has_seen_member = false;
     retry(JOIN_TIMEOUT, |time_left| {
         // First check only that the member lists another member, because the full check can take
-        // longer than `ALONE_TIMEOUT`. Once is enough: if the member looks alone later, memberlist
-        // may only have marked the others as suspect for a moment.
+        // longer than `ALONE_TIMEOUT`. It is enough to see that once: if the member looks alone
+        // later, memberlist may only have marked the others as suspect for a moment.
         has_seen_member =
             has_seen_member || Service::load(unit).is_ok_and(|service| has_other_members(&service));
         if has_seen_member {
@@ -176,7 +177,8 @@ fn first_answering_peer(unit: &str, config: &Config) -> Option<String> {
     peers.into_iter().zip(lists).find_map(|(peer, list)| list.is_ok().then_some(peer.name))
 }
 
-/// Waits until an attached member is in one cluster with all others that answer on the overlay.
+/// Waits until an attached member is in one cluster with all other members that answer on the
+/// overlay.
 pub(super) fn wait_until_not_split(unit: &str, shared_config: &Config) -> Result<(), String> {
     let splits = |status: DaemonState| {
         let config = shared_config.for_addresses(&status.interface.address);
@@ -195,8 +197,8 @@ pub(super) fn wait_until_not_split(unit: &str, shared_config: &Config) -> Result
 
         let Splits { mut causes, running } = status.and_then(splits).unwrap_or_default();
         max_running_members = max_running_members.max(running);
-        // Keep waiting if a member has stopped answering. It may only be restarting, which would
-        // hide a split without fixing it.
+        // Keep waiting if a member has stopped answering. That member may only be restarting, and
+        // its absence would hide a split without fixing it.
         if running < max_running_members && !time_left.is_zero() {
             causes.push("a member has stopped answering".to_owned());
         }
@@ -265,7 +267,7 @@ pub(super) fn has_other_members(service: &Service) -> bool {
 }
 
 /// Waits until a member that is back on its old flags lists other members, and reaches them.
-/// Returns a warning otherwise.
+/// Returns a warning if that does not happen in time.
 pub(super) fn rejoin_warning(unit: &str) -> Option<String> {
     let rejoined = retry(JOIN_TIMEOUT, |_| {
         let process = Service::load(unit).ok().and_then(|service| service.alertmanager());

@@ -132,7 +132,8 @@ impl RunArgs {
         command
     }
 
-    /// Returns a subcommand with the tunnel's files and environment.
+    /// Returns a hushwire subcommand that gets the tunnel's configuration, state directory and
+    /// environment variables.
     fn tunnel_command(&self, name: &str) -> Command {
         let mut command = self.subcommand(name);
         command.env_clear().envs(tunnel_environment::variables()).env(RUN_VARIABLE, "1");
@@ -189,7 +190,8 @@ fn privilege_problem(user: Option<&User>) -> Option<String> {
     }
 }
 
-/// Runs the checks of a trial in a child, because they read the key. Exits if they fail.
+/// Runs the checks of `run … --version` in a child process, because they read the private key.
+/// Exits with the child's status if they fail.
 fn check_tunnel(arguments: &RunArgs, user: Option<&User>) -> Result<(), Failure> {
     let uid = user.map_or(geteuid().as_raw(), |user| user.uid);
     spawn::keep_exit_statuses();

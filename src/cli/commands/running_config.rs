@@ -31,15 +31,15 @@ struct CachedConfig {
 struct CacheKey {
     path: PathBuf,
     text: Option<String>,
-    /// The hash of the daemon's configuration, and its public key. They reveal a reload that has
-    /// changed the last good copy or the private key.
+    /// The hash of the daemon's configuration, and the daemon's public key. A reload that changes
+    /// the last good copy or the private key changes one of them, even if `text` stays the same.
     loaded_hash: u64,
     public_key: String,
 }
 
 impl RunningConfig {
-    /// Returns the current configuration, from the cache if possible. `option` is the flag that
-    /// needs it, for the error message.
+    /// Returns the current configuration, from the cache if possible. `option` is the flag of
+    /// `wait` that needs the configuration, and appears in the error message.
     pub(super) fn refresh(
         &mut self,
         status: &Status,
@@ -65,7 +65,8 @@ impl RunningConfig {
         let (current, is_new) = match self.last.take() {
             None => (CachedConfig { key, config: read()? }, true),
             Some(last) if last.key == key => (last, false),
-            // The file or the key may be half written, so the next poll tries again.
+            // If reading fails, keep the cached configuration. The file or the key may be half
+            // written, and the next poll tries again.
             Some(last) => {
                 read().map_or((last, false), |config| (CachedConfig { key, config }, true))
             }

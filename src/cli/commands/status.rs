@@ -87,7 +87,8 @@ pub(super) fn run(
     // Flush before querying the cluster, which takes a moment. The matrix comes last, so that it
     // ends up right above the prompt.
     out.flush()?;
-    // An older version that is still running does not support this request.
+    // Ignore errors: the running daemon may be an older version, which does not support this
+    // request.
     let matrix =
         fetch_cluster_state(&interface).map(|cluster| matrix::render(&cluster)).unwrap_or_default();
     if !matrix.is_empty() {
@@ -166,7 +167,8 @@ fn format_status(
         }
     }
     if arguments.cluster {
-        // An older version that is still running does not support this request.
+        // Ignore errors: the running daemon may be an older version, which does not support this
+        // request.
         let cluster = fetch_cluster_state(&status.interface.name).ok();
         value["cluster"] = cluster.as_ref().map(cluster_json).unwrap_or_default();
     }
@@ -210,14 +212,15 @@ fn local_warnings(
 
 /// Returns advice on how to attach an Alertmanager that runs outside the overlay.
 fn outside_overlay_fix(status: &Status, deployment: &Deployment) -> Option<String> {
-    // In other deployments, the member may have the launcher already, and be between two deploys.
-    // The daemon's warning points to `doctor`, which can tell.
+    // Give advice only on a host. In other deployments, the member may have the launcher already,
+    // and be between two deploys. The daemon's warning points to `doctor`, which can tell whether
+    // that is the case.
     if !deployment.is_host() {
         return None;
     }
 
     let path = &status.configuration.as_ref()?.path;
-    // Another line of the status reports an invalid file.
+    // Ignore an invalid file, because another line of the status reports it.
     let config = config::load_for_all(path).ok();
     let netns = OverlayNetns::of(status, config.as_ref());
 
@@ -343,7 +346,8 @@ fn render_privileges(status: &Status) -> String {
         None => (String::new(), own),
     };
 
-    // The worker's capabilities stay on one line, which scripts match.
+    // Keep the worker's capabilities as one item, so that they are not wrapped. Scripts match that
+    // line.
     let items: Vec<_> = parent.split_whitespace().chain([process.as_str()]).collect();
     row("rights", " ", &items) + &row("landlock", "", &[status.rights.landlock])
 }
@@ -454,7 +458,7 @@ fn format_bytes(count: u64) -> String {
     let mut value = count as f64;
     let mut unit = "B";
     for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        // 1023.95 would be printed as 1024.0.
+        // Switch to the next unit just below 1024, because 1023.95 would be printed as 1024.0.
         if value < 1023.95 {
             break;
         }

@@ -37,7 +37,8 @@ pub(super) fn run(
     environment: &Environment,
     deployment: &Deployment,
 ) -> Result<(), Failure> {
-    // Like the tunnel, these checks must not bypass file permissions.
+    // Drop the capabilities that the tunnel does not have, so that these checks cannot bypass file
+    // permissions either.
     sandbox::drop_rights(CapabilitySet::NET_ADMIN | CapabilitySet::NET_BIND_SERVICE)
         .map_err(Failure::failed)?;
     let (config, _) = loader::load(arguments.file.path(), &environment.config, deployment)?;

@@ -28,8 +28,9 @@ use crate::text::{self, wrap};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two `--joined` checks. Each check makes every member serialize its full state.
 const JOINED_INTERVAL: Duration = Duration::from_millis(500);
-/// The minimum timeout of a request, even at the deadline, if the daemon has answered before.
-/// Otherwise a slow last reply would replace the unmet conditions with a timeout error.
+/// The minimum timeout of a request to a daemon that has answered before, even if the deadline has
+/// passed. Otherwise a slow last reply would make us print a timeout error instead of the unmet
+/// conditions.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -127,9 +128,9 @@ pub(super) fn run(
         let min_timeout = if has_answered { LAST_REPLY_TIMEOUT } else { POLL_INTERVAL };
         let reply = fetch_state_within(&interface, time_left().max(min_timeout));
         has_found_daemon |= matches!(reply, Ok(_) | Err(ClientError::Silent(..)));
-        // With `--timeout`, retry, because hushwire may still start. Without it, a plain `wait` is
-        // a health check and must fail at once. The longer checks retry once they have seen the
-        // daemon.
+        // With `--timeout`, retry, because hushwire may still start. Without `--timeout`, a plain
+        // `wait` is a health check and must fail at once. `--tunnels`, `--joined` and `--cluster`
+        // do retry, but only if the daemon has been found before.
         let should_retry = arguments.timeout.is_some()
             || has_found_daemon && arguments.option_needing_config().is_some();
         let status = match reply {
@@ -203,7 +204,8 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// Returns the timeout of the command, which a poll can extend.
+    /// Returns the timeout of the whole command. It can grow, because a poll may find that a check
+    /// needs more time.
     fn timeout(&self) -> Duration {
         let resend = self.arguments.alert_resend.unwrap_or_default();
         let default = DEFAULT_TIMEOUT.saturating_add(resend.max(self.progress.start_delay));
@@ -323,7 +325,8 @@ fn in_overlay_netns(
     }
 }
 
-/// Returns the conditions that are not met yet: the interface is up, and this many peers are up.
+/// Returns the unmet conditions among the basic two: the interface is up, and at least `peers`
+/// peers are up.
 fn unmet_conditions(status: &DaemonState, peers: usize) -> Vec<String> {
     let mut missing = Vec::new();
     if !status.interface.attached {

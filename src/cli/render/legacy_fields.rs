@@ -16,8 +16,8 @@ pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
     // Round to milliseconds, the precision of the status's Unix times.
     let age = |since: f64| ((status.time - since) * 1000.0).round() / 1000.0;
     value["uptime_seconds"] = json!(age(status.started));
-    // An attached interface implies the firewall table, which is installed before the interface
-    // gets an address.
+    // Derive `nftables` from the interface. The firewall table is installed before the interface
+    // gets an address, so an attached interface always has the table.
     let nftables = status.parent.is_some() && status.interface.attached;
     value["interface"]["guard"] = json!({ "policy_rules": false, "nftables": nftables });
 
@@ -32,7 +32,8 @@ pub(crate) fn to_json(status: &Status) -> serde_json::Result<Value> {
         |parent| json!({ "pid": parent.pid, "capabilities": parent.capabilities }),
     );
 
-    // The firewall filters packets, and counts them for all peers together.
+    // The firewall counts filtered packets only for all peers together, so each peer's counts are
+    // zero.
     let Refused { incoming, outgoing } = status.interface.refused;
     add_drops(&mut value["drops"], incoming, outgoing);
     for (index, peer) in status.peers.iter().enumerate() {

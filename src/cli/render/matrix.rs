@@ -47,7 +47,7 @@ pub(crate) fn render(cluster: &ClusterState) -> String {
     text + if causes.is_empty() { "" } else { "  `hushwire doctor` has the fix\n" }
 }
 
-/// Returns the matrix, or its title if it is too wide for a terminal.
+/// Returns the matrix as text, or a one-line summary if the matrix is too wide for a terminal.
 fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let machines = &cluster.machines;
     let digits = machines.len().to_string().len();
@@ -55,8 +55,8 @@ fn matrix(cluster: &Cluster, rows: &[Vec<Option<bool>>]) -> String {
     let notes_width = notes.iter().map(|note| note.chars().count()).max().unwrap_or_default();
     let longest =
         machines.iter().map(|machine| machine.label().chars().count()).max().unwrap_or_default();
-    // Two spaces, the number of the machine, a space, its name, two spaces, the cells, two spaces,
-    // and the note.
+    // Work out the width that is left for a name. A row has two spaces, the machine's number, a
+    // space, its name, two spaces, the cells, two spaces, and the note.
     let cells = (digits + 1) * machines.len() - 1;
     let max_width = WIDTH.saturating_sub(2 + digits + 1 + 2 + cells + 2 + notes_width);
     if max_width < longest.min(MIN_NAME_WIDTH) {

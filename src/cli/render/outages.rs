@@ -40,8 +40,8 @@ pub(crate) fn verdict(report: &OutageReport, window: Window, zone: &TimeZone) ->
             format!("no outage between {} and {}", time(report.from), time(report.to))
         }
         0 => "no log covers that time: whether there was an outage is unknown".to_owned(),
-        // Give no count if an entry aggregates several outages, because some may be outside the
-        // window.
+        // Give no count if an entry aggregates several outages, because some of those outages may
+        // be outside the window.
         count if count as usize > report.outages.len() => "outages in this window".to_owned(),
         1 => "1 outage in this window".to_owned(),
         count => format!("{count} outages in this window"),

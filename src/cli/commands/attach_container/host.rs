@@ -22,14 +22,15 @@ use crate::sys::namespace::Namespace;
 use crate::tunnel::PublicKey;
 
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
-/// The suffix of the file in which `attach` records its steps, so that `detach` can undo them. The
-/// next three constants are the possible entries.
+/// The suffix of the file in which `attach` records its steps, so that `detach` can undo them.
+/// `ENABLED`, `STARTED` and `INSTALLED_FIREWALL` are the possible lines of that file.
 const UNDO_RECORD_SUFFIX: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
 const INSTALLED_FIREWALL: &str = "firewall";
-/// The suffix of the file that names the container which hushwire is leaving. The file remains only
-/// if the command is killed, so that the next command can finish the cleanup.
+/// The suffix of the file that names the interface's previous container, until the firewall table
+/// there is removed. The file outlasts a command only if that command is killed, and lets the next
+/// command finish the cleanup.
 const LEAVING_SUFFIX: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
@@ -46,7 +47,8 @@ pub(super) struct Host {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Attached {
     Unchanged,
-    /// hushwire was already following the container, and has reloaded a changed configuration file.
+    /// hushwire was already attached to the container, and has reloaded a changed configuration
+    /// file.
     Reloaded,
     Changed,
 }
@@ -59,8 +61,8 @@ pub(super) enum Detached {
 }
 
 impl Host {
-    /// Ensures that hushwire has loaded its current files and follows the container in `netns`.
-    /// With `None`, the override in `hushwire.netns` is removed.
+    /// Ensures that hushwire has loaded its current files, and keeps its interface in the container
+    /// that `netns` names. If `netns` is `None`, the override in `hushwire.netns` is removed.
     pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
         // Get the previous container from the files as well as from the daemon, which may be
         // stopped.
@@ -70,8 +72,8 @@ impl Host {
         let wanted = netns.or(self.config.interface.netns.as_ref());
 
         let result = self.in_transaction(|transaction| {
-            // Record the host's previous state before changing it. If this command is killed, the
-            // next one can no longer observe that state.
+            // Record the host's previous state before changing it. If this command is killed
+            // halfway, the next command can no longer observe that state.
             record_undo_steps(transaction, may_restart)?;
             if may_restart && previous.as_ref() != wanted {
                 record_leaving(transaction, previous.as_ref())?;
@@ -88,8 +90,8 @@ impl Host {
                 });
                 match reusable_daemon {
                     None => transaction.restart().map_err(|error| self.with_log(&error))?,
-                    // Unlike a restart, a reload keeps the tunnel up if the new file cannot work
-                    // here.
+                    // Reload instead of restarting: a reload keeps the tunnel up if the new file
+                    // cannot work on this machine.
                     Some(status) if needs_reload(&status) => {
                         transaction.reload().map_err(|error| self.explain_reload(&error))?
                     }
@@ -110,7 +112,8 @@ impl Host {
 
         match &result {
             Ok(_) if may_restart => self.finish_leaving([previous, pending_cleanup], wanted),
-            // hushwire may have entered the new container before the rollback.
+            // Before the rollback, hushwire may already have installed its firewall table in the
+            // new container.
             Err(_) if daemon_netns != netns.map(Netns::to_string) => {
                 self.remove_stale_firewall(netns, previous.as_ref())
             }
@@ -165,7 +168,7 @@ impl Host {
         Ok(detached)
     }
 
-    /// Returns the container that a killed command was about to leave.
+    /// Returns the interface's previous container, if a killed command has not cleaned it up.
     pub(super) fn leaving(&self) -> Option<Netns> {
         leaving(&self.config.path, &self.config.docker_socket)
     }
@@ -175,8 +178,8 @@ impl Host {
         Netns::read_beside(&self.config.path, &self.config.docker_socket)
     }
 
-    /// Returns hushwire's state; `None` if it is stopped or does not respond. `attach` restarts it
-    /// in both cases.
+    /// Returns hushwire's state, or `None` if hushwire is stopped or does not respond. The two
+    /// cases need no distinction, because `attach` restarts hushwire in both.
     pub(super) fn status(&self) -> Option<DaemonState> {
         Daemon::of(&self.config).poll().ok()?
     }
@@ -229,8 +232,8 @@ impl Host {
             return Ok(has_changed || has_removed);
         };
 
-        // Keep a file that already names this container, because it may have the operator's
-        // comments. Likewise, keep an existing drop-in that works.
+        // Keep a `hushwire.netns` that already names this container, because the file may have the
+        // operator's comments. Likewise, write no drop-in if the unit can already enter containers.
         let existing = fs::read(&file).ok().filter(|_| self.own_netns().as_ref() == Some(netns));
         let has_changed =
             transaction.write(&file, &existing.unwrap_or_else(|| netns.to_file().into()), 0o644)?;
@@ -284,7 +287,7 @@ impl Host {
         io::Error::other(format!("{error}\n{}", log.unwrap_or_default()).trim_end().to_owned())
     }
 
-    /// Cleans up the containers that hushwire has left, and deletes the `.leaving` file.
+    /// Removes the firewall table from the previous containers, and deletes the `.leaving` file.
     fn finish_leaving(&self, previous: [Option<Netns>; 2], current: Option<&Netns>) {
         for netns in previous {
             self.remove_stale_firewall(netns.as_ref(), current);
@@ -293,11 +296,10 @@ impl Host {
         let _ = fs::remove_file(state_file(&self.config.path, LEAVING_SUFFIX));
     }
 
-    /// Removes the firewall table from a container that hushwire has left, where `strict` would go
-    /// on blocking its gossip.
+    /// Removes the firewall table from the interface's previous container; otherwise `strict` would
+    /// keep blocking that container's gossip.
     ///
-    /// `followed` is the namespace that hushwire follows now. It may be the same container under
-    /// another selector.
+    /// Does nothing if `current` is the same container, even under another selector.
     fn remove_stale_firewall(&self, previous: Option<&Netns>, current: Option<&Netns>) {
         if previous == current {
             return;
@@ -316,8 +318,8 @@ impl Host {
     }
 }
 
-/// Returns the container that a killed command was about to leave, for the service with this
-/// configuration file.
+/// Returns the interface's previous container, if a killed command has not cleaned it up. `config`
+/// is the path of the service's configuration file.
 pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
     Netns::parse(&fs::read_to_string(state_file(config, LEAVING_SUFFIX)).ok()?, socket).ok()
 }
@@ -334,8 +336,8 @@ fn has_loaded_files(status: &DaemonState, netns: Option<&Netns>) -> bool {
         && status.configuration.as_ref().is_some_and(|running| running.problem.is_none())
 }
 
-/// Returns true if the file has changed, or has been restored after a reload that hushwire still
-/// reports as refused.
+/// Returns true if the configuration file has changed, or if hushwire still reports its last reload
+/// as refused although the file has been restored.
 fn needs_reload(status: &DaemonState) -> bool {
     Drift::detect(status, None).is_some()
         || status.configuration.as_ref().is_some_and(|running| !running.reload_successful)

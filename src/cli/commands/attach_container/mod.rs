@@ -1,8 +1,8 @@
-//! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the [`host`] may
-//! follow a container.
+//! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the interface
+//! may move into or out of a container. [`host`] makes the changes.
 //!
-//! They never create, stop or change a container. They print the lines to add to the container's
-//! definition.
+//! These commands never create, stop or change a container. They print the lines to add to the
+//! container's definition.
 
 mod host;
 
@@ -49,8 +49,8 @@ const DRIVER_GUIDE: &str = "/usr/share/doc/hushwire/docker/driver/README.md";
 /// container while it is starting that container.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The warning after the lines to add to the container's definition. Operators run `attach` on all
-/// machines first, and the guides have further steps before the first deploy.
+/// The warning that is printed below the lines to add to the container's definition. Operators must
+/// first run `attach` on all machines, and the guides have further steps before the first deploy.
 const DO_NOT_DEPLOY_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
     after the other, two minutes apart.";
@@ -147,8 +147,8 @@ pub(super) fn detach(
             )));
         }
 
-        // No file names a container. A container on the host network may still be attached, because
-        // it needs no `netns`.
+        // Neither the configuration nor `hushwire.netns` names a container. A container on the host
+        // network may still be attached, because it needs no `netns`.
         let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT).map_err(refusal)?;
         let found = docker.selected(&wanted.which).map_err(refusal)?;
         if !found.is_some_and(|details| details.is_on_host_network()) {
@@ -179,8 +179,8 @@ pub(super) fn detach(
     Ok(out.write_all(wrap::lines(&text).as_bytes())?)
 }
 
-/// Extends the error for a unit with a hint to use `docker:NAME`, if the name may refer to a
-/// container.
+/// Adds a hint to use `docker:NAME` to the error about a systemd unit, if the unit's name may have
+/// been meant as a container's name.
 pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failure {
     let Failure::Failed(text) = failure else { return failure };
     if let Some(container) = name.strip_prefix("podman:") {
@@ -213,7 +213,8 @@ pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failur
     })
 }
 
-/// Loads hushwire's service and its configuration. Fails if the service cannot follow a container.
+/// Loads hushwire's service and its configuration. Fails if the service cannot be attached to a
+/// container.
 fn load_host(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::failed("only root can change hushwire's service"));
@@ -227,8 +228,8 @@ fn load_host(path: &Path, environment: &Environment) -> Result<Host, Failure> {
         )));
     };
 
-    // With an invalid file, hushwire would restart with its last good configuration, and ignore the
-    // container.
+    // Do not fall back to the last good configuration here. With an invalid file, hushwire would
+    // restart with that configuration, and ignore the container.
     let path = std::path::absolute(path).map_err(refusal)?;
     let (config, keys) =
         load::parse(&parser::read_shared(&path)?, &path, environment, &Deployment::Host)?;
@@ -264,8 +265,8 @@ fn parse_container(target: &str, config: &Config) -> Result<Container, Failure> 
     }
 }
 
-/// Fails if following this container would cut a member off from its cluster, or is an obvious
-/// mistake.
+/// Fails if moving the interface to this container would cut a member off from its cluster, or is
+/// an obvious mistake.
 fn refuse_unsafe_attach(
     host: &Host,
     wanted: &Container,
@@ -317,8 +318,8 @@ fn refuse_unsafe_attach(
         )));
     }
 
-    // Exempt a member that has moved and already runs under `strict`. Any member that it still
-    // lists outside the overlay is already cut off or gone.
+    // `strict` cannot harm a member that is on the overlay and already runs under `strict`. If it
+    // still lists members outside the overlay, those are already cut off or gone.
     let has_strict =
         || matches!(overlay::installed_strict(&host.config.interface.name), Ok(Some(_)));
     let would_be_cut_off = |process: &Process| {
@@ -345,7 +346,8 @@ fn port_holder(container: &AlertmanagerContainer, config: &Config) -> Option<Por
         true => find(),
         false => container.process?.in_its_netns(find)?,
     };
-    // The proxy of a live cluster keeps the port until its member restarts.
+    // Do not report the proxy of a live cluster, which is expected to keep the port until its
+    // member restarts.
     let is_live =
         || container.process.is_some_and(|process| LiveCluster::of(process, config).is_some());
     holder.filter(|holder| !(holder.is_proxy() && is_live()))
@@ -404,7 +406,7 @@ fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
 }
 
 /// Fails if another running instance of hushwire has a dynamic user. The drop-in runs our service
-/// as root, so root would become the owner of the directories that both share.
+/// as root, so root would become the owner of the directories that the two instances share.
 fn refuse_dynamic_user_sibling(unit: &Unit) -> Result<(), Failure> {
     match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
         Some(sibling) => Err(refusal(format_args!(
@@ -544,7 +546,7 @@ fn instructions(
         ));
     };
 
-    // A migration keeps the old port and TLS.
+    // A migrating member keeps its old gossip port and its TLS settings.
     let is_migrating = request.migration.is_some();
     let machine = config.interface.machine.clone().unwrap_or_else(sys::host_name);
     let lines = additions.render(&machine, (!is_migrating).then(|| config.gossip_port()));
