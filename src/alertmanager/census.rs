@@ -1,9 +1,10 @@
 //! Finds out which member of a cluster answers at an address, whatever address that member
 //! advertises.
 //!
-//! A member that listens on all addresses answers on the overlay even before it has moved there.
-//! Its member list does not say which entry is its own. So we ping it under each listed name,
-//! because memberlist acknowledges only a ping that is addressed to its own name.
+//! A member that listens on all addresses answers on the overlay even while it still advertises an
+//! address outside the overlay. Its member list does not say which entry is its own. So we ping it
+//! under each listed name, because memberlist acknowledges only a ping that is addressed to its own
+//! name.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) type Identity = (SocketAddr, Vec<u8>);
 pub(crate) struct Answer {
     pub(crate) listed: Alive,
     pub(crate) suspects: Alive,
-    /// The member's own entry in its list; `None` if it has acknowledged no ping.
+    /// The member's own entry in `listed`; `None` if the member has acknowledged none of our pings.
     pub(crate) identity: Option<Identity>,
 }
 
@@ -80,7 +81,7 @@ pub(crate) fn peers_outside(config: &Config, label: &str) -> PeersOutside {
 /// Returns the entry of a member list that belongs to the member at an address.
 pub(crate) fn identify(address: SocketAddr, listed: &Alive, label: &str) -> Option<Identity> {
     // Try the entries with this address first. A member that has moved to the overlay advertises
-    // it, so one ping is enough.
+    // the address that we queried, so one ping is enough.
     let mut candidates: Vec<_> = listed.iter().collect();
     candidates.sort_by_key(|(advertised, _)| *advertised != address);
 

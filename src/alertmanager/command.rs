@@ -1,7 +1,7 @@
 //! Finds Alertmanager's binary in the launcher's command, after any prefix such as `env`, `nice`
 //! or `tini --`.
 //!
-//! `systemd/launch.sh` has the same search, for a machine without the binary.
+//! `systemd/launch.sh` repeats this search, for a machine without the hushwire binary.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -35,8 +35,9 @@ pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usi
     Some(*at)
 }
 
-/// Returns true if the word at `at` can be Alertmanager's binary. Unless it is the first word, only
-/// flags may follow it, because Alertmanager takes no positional arguments.
+/// Returns true if the word at `at` can be Alertmanager's binary. The first word always can. A
+/// later word can only if nothing but flags follows it, because Alertmanager takes no positional
+/// arguments.
 fn may_be_binary(words: &[OsString], at: usize) -> bool {
     if at == 0 {
         return true;
@@ -111,7 +112,7 @@ fn has_help_text(path: &Path) -> bool {
     contains(path, &HELP_TEXT.join(" "))
 }
 
-/// Returns true if a file of any size contains a text. An unreadable file gives false.
+/// Returns true if a file of any size contains a text. Returns false if the file cannot be read.
 pub(super) fn contains(path: &Path, text: &str) -> bool {
     const CHUNK_LEN: u64 = 1 << 16;
     let text = text.as_bytes();

@@ -36,7 +36,7 @@ const RECORD: u8 = 1;
 const RESULT: u8 = 2;
 
 /// How long the decoder may take to start. That normally takes milliseconds, but far longer on a
-/// busy machine. It does not count against the timeout for the server's response.
+/// busy machine. The startup time does not count against the timeout for the server's response.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a decoder's JSON result: twice the size of the largest HTTP body.
 const MAX_RESULT_LEN: u64 = 32 << 20;
@@ -45,8 +45,8 @@ const MAX_MESSAGE_LEN: u64 = 500;
 /// The error kind for a failure of the decoder itself, which says nothing about the server.
 pub(super) const FAILED: ErrorKind = ErrorKind::Unsupported;
 
-/// The function that reports a decoder's failure. [`enable`] sets it; until then, no child process
-/// is used.
+/// The function that reports a decoder's failure. Until [`enable`] sets this function, responses
+/// are decoded in the calling process.
 static FAILURE_REPORTER: OnceLock<fn(String)> = OnceLock::new();
 
 /// A part of a response that is streamed to the caller, so that memory use does not depend on the
@@ -99,9 +99,10 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
 
         let (socket, time_left) = stream.into_socket()?;
         let (_process, output) = match start(self.name, &socket, time_left) {
-            // If the child cannot start and we have no privileges, decode in this process. A unit's
-            // system call filter may forbid creating a sandbox, and a failed `ExecStartPost=` would
-            // stop Alertmanager.
+            // If the child cannot start and we have no privileges, decode in this process. The
+            // command may run as `ExecStartPost=` in Alertmanager's unit, whose system call filter
+            // may forbid creating a sandbox. If the command failed there, systemd would stop
+            // Alertmanager.
             Err(_) if !geteuid().is_root() && sandbox::capabilities().is_empty() => {
                 return (self.decode)(
                     &mut BufReader::new(TimedStream::new(socket, time_left)),
@@ -118,8 +119,8 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         }
     }
 
-    /// Decodes standard input in the child; `None` if `name` selects another format. The caller
-    /// must have entered the sandbox.
+    /// Decodes standard input in the child. Returns `None` if `name` selects another format. The
+    /// caller must have entered the sandbox.
     pub(crate) fn serve(&self, name: &str, out: &mut dyn Write) -> Option<io::Result<()>> {
         (name == self.name).then(|| self.send(&mut io::stdin().lock(), out))
     }

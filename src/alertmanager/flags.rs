@@ -64,7 +64,8 @@ impl Migration {
 pub(crate) struct Flags {
     /// The address flags with their values.
     addresses: Vec<(&'static str, String)>,
-    /// All other arguments. An `@file` stays as it is unless it holds an address flag.
+    /// All other arguments. An `@file` normally stays unexpanded, but not if it holds an address
+    /// flag.
     others: Vec<OsString>,
     /// All arguments, with each `@file` expanded.
     expanded: Vec<OsString>,
@@ -90,8 +91,8 @@ impl Flags {
                 }
             }
 
-            // Pass an `@file` on unexpanded only if it is a regular file. If it is a pipe, we have
-            // drained it, and Alertmanager could not read it again.
+            // Pass an `@file` on unexpanded only if it is a regular file. A pipe is empty now that
+            // we have read it, so Alertmanager would get no arguments from it.
             let is_file =
                 included_path(argument).is_some_and(|path| directory.join(path).is_file());
             if is_file && others == words && !words.iter().any(|word| word == "--") {
@@ -140,7 +141,7 @@ impl Flags {
     /// Returns the address that Alertmanager binds for gossip; `None` if that port is closed.
     ///
     /// All spellings of "all addresses" give `[::]`, the dual-stack socket that Go opens for them.
-    /// A host name is one of those spellings, because memberlist does not resolve it.
+    /// A host name also means "all addresses", because memberlist does not resolve it.
     pub(crate) fn listen_address(&self) -> Option<SocketAddr> {
         let wildcard = |port| SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
         let Some(text) = self.value(LISTEN) else { return Some(wildcard(DEFAULT_GOSSIP_PORT)) };
@@ -227,8 +228,9 @@ impl Flags {
 
     /// Returns the address flags for a step of a migration.
     ///
-    /// A socket on all addresses sends from the address of the outgoing interface. So it reaches
-    /// members on the overlay and outside it, and the firewall needs no exception.
+    /// A socket on all addresses sends from the address of the outgoing interface. Such a socket
+    /// therefore reaches members on the overlay and outside it, and the firewall needs no
+    /// exception.
     pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
         // `0.0.0.0` covers IPv6 too, because Go opens a dual-stack socket for it.
         let wildcard = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());
@@ -321,8 +323,8 @@ fn included_path(argument: &OsStr) -> Option<&Path> {
     argument.as_bytes().strip_prefix(b"@").map(|path| Path::new(OsStr::from_bytes(path)))
 }
 
-/// Returns the arguments in an `@file`. Any other argument is returned unchanged, and so is an
-/// unreadable `@file`, which Alertmanager will report.
+/// Returns the arguments in an `@file`. Any other argument is returned unchanged. So is an
+/// unreadable `@file`, for which Alertmanager will report an error.
 fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsString> {
     let path = included_path(argument).filter(|_| *files_left > 0);
     let Some(Ok(text)) = path.map(|path| file::read(&directory.join(path), file::MAX_LEN)) else {

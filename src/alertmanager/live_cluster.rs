@@ -5,8 +5,9 @@
 //! does not prove a cluster, because a new Alertmanager has one too. Nor does `--cluster.peer`,
 //! because the peers may be gone.
 //!
-//! The responses are untrusted, so only commands send these queries, never the daemon. They query
-//! only an Alertmanager that may be this machine's member, or whose gossip `strict` would block.
+//! The responses are untrusted, so only commands send these queries, never the daemon. The commands
+//! query only an Alertmanager that may be this machine's member, or whose gossip `strict` would
+//! block.
 
 use std::iter::{once_with, successors};
 use std::net::{IpAddr, SocketAddr};
@@ -46,7 +47,8 @@ pub(crate) struct LiveCluster {
     pub(crate) exception: Option<Exception>,
     /// True if the cluster's members reach each other through local proxies.
     pub(crate) is_proxied: bool,
-    /// True if the member does not answer yet, and only its flags name other members.
+    /// True if the member does not answer yet, so that we infer the cluster from its
+    /// `--cluster.peer` flags.
     pub(crate) is_assumed: bool,
 }
 
@@ -64,8 +66,8 @@ pub(crate) enum Exception {
 pub(crate) enum NextStep {
     /// Advice for this machine's member, which is in a live cluster.
     Member(String),
-    /// Advice about a container that is in a live cluster, but may belong to another team. It may
-    /// be appended to a finding's own fix, and must never replace that fix.
+    /// Advice about a container that is in a live cluster, but may belong to another team. This
+    /// advice may be appended to a finding's own fix, and must never replace that fix.
     Guess(String),
 }
 
@@ -95,8 +97,8 @@ struct LocalMember {
     /// True if this member lists another member at a loopback address, which indicates a local
     /// proxy.
     is_proxied: bool,
-    /// True if the installed rules of `strict` block its gossip. It may still list members that it
-    /// reaches through the tunnel.
+    /// True if the installed rules of `strict` block this member's gossip. The member may still
+    /// list members that it reaches through the tunnel.
     is_cut_off: bool,
 }
 
@@ -114,8 +116,8 @@ impl LiveCluster {
         };
 
         let LocalMember { others, is_last_to_move, exception, is_proxied, is_cut_off, .. } = local;
-        // An exception does not matter for the last member to move. It will join the others on the
-        // overlay, wherever it listened before.
+        // An exception does not matter for the last member to move. That member will join the
+        // others on the overlay, wherever it listened before.
         let is_live = !others.is_empty() || is_last_to_move && exception.is_none();
         (is_live && !is_cut_off).then_some(Self { exception, is_proxied, is_assumed: false })
     }
@@ -164,8 +166,8 @@ pub(crate) fn proxy_advice() -> String {
     )
 }
 
-/// Returns the process of this machine's member, on the overlay or not; `None` if it can only be
-/// guessed. This sends no request.
+/// Returns the process of this machine's member, on the overlay or not; `None` if no process is
+/// clearly the member. This sends no request.
 pub(crate) fn member(config: &Config) -> Option<Process> {
     let on_overlay = processes().into_iter().find(|process| is_on_overlay(*process, config));
     on_overlay.or_else(|| match &candidates(config)[..] {
@@ -191,8 +193,8 @@ fn listener_uid(address: SocketAddr) -> Option<u32> {
     Sockets::list_all().tcp.iter().find(|socket| socket.address == address).map(|socket| socket.uid)
 }
 
-/// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and none is on
-/// the overlay.
+/// Returns how to proceed if an Alertmanager of this machine is in a live cluster, and no
+/// Alertmanager of this machine is on the overlay.
 ///
 /// `fix` returns the instructions for adding the launcher to this machine's member.
 pub(crate) fn next_step(
@@ -280,7 +282,8 @@ fn warning_for_candidates(
     let is_covered =
         |uid, gossip| users.as_ref().is_some_and(|users| strict_covers(users, uid, gossip, config));
 
-    // Also query each gossip port that `strict` would block, because its process may be hidden.
+    // Also query each gossip port that `strict` would block, because we may be unable to see the
+    // process that owns the port.
     let covered = once_with(|| other_gossip_ports(candidates, config))
         .flatten()
         .filter(|socket| is_covered(Some(socket.uid), socket.address))
@@ -332,7 +335,8 @@ fn other_gossip_ports(candidates: &[Candidate], config: &Config) -> Vec<Socket> 
             listeners.iter().find(|listener| listener.is_tcp && listener.address == socket.address);
         match listener.and_then(|listener| listener.process) {
             Some(owner) if candidates.iter().any(|candidate| candidate.process == owner) => false,
-            // Do not require a UDP socket of a known Alertmanager: with TLS, it has none.
+            // Accept a known Alertmanager even without a UDP socket, because it opens none when it
+            // uses TLS.
             Some(owner) if owner.is_alertmanager() => true,
             _ => sockets.gossiping().any(|gossiping| gossiping == socket),
         }
@@ -440,8 +444,9 @@ impl LocalMember {
         let members = observed.members(&observed.label().unwrap_or_default()).ok()?;
         let has_moved_member =
             members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-        // Do not mistake a new cluster for a live one. The first member that moves joins all others
-        // through the tunnel, so they list each other although they never had a peer flag.
+        // Do not mistake a new cluster for a live one. In a new cluster, the first member on the
+        // overlay joins all others through the tunnel, so they list each other although they never
+        // had a peer flag.
         let had_no_peer = observed
             .flags
             .as_ref()
@@ -515,8 +520,8 @@ pub(crate) fn processes() -> Vec<Process> {
             || runtime(process).is_some_and(|runtime| runtime.is_in_this_namespace())
     };
     let local = discover::processes().filter(Process::may_gossip).filter(is_local);
-    // A process without Alertmanager's name must own a gossip port. The listen flag alone does not
-    // tell a renamed binary from the script that starts it.
+    // Accept a process without Alertmanager's name only if it owns a gossip port. The listen flag
+    // alone does not tell a renamed binary from the script that starts it.
     local
         .filter(|process| process.is_alertmanager() || observed::owns_gossip_port(*process))
         .collect()

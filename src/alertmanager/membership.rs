@@ -2,8 +2,8 @@
 //! learns them.
 //!
 //! The daemon publishes them as JSON beside the last good configuration. That file holds no secret,
-//! is world-readable, and survives a reboot. Launchers of other versions read it, so fields may be
-//! added and never changed.
+//! is world-readable, and survives a reboot. Launchers of other versions read the file, so new
+//! fields may be added, but existing fields must not change.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -93,8 +93,9 @@ impl Membership {
 /// Returns true if an interface has this address.
 ///
 /// This connects a UDP socket to the address, which sends no packet. The kernel chooses the
-/// destination as the source address only if it is local. The obvious methods do not work: with
-/// `ip_nonlocal_bind`, any bind succeeds, and Alertmanager's unit may forbid netlink.
+/// destination as the source address only if the destination is a local address. The obvious
+/// methods do not work: with `ip_nonlocal_bind`, any bind succeeds, and Alertmanager's unit may
+/// forbid netlink.
 pub(super) fn is_assigned(address: SocketAddr) -> bool {
     let source = || {
         let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
@@ -124,7 +125,7 @@ impl Sources {
             (None, Ok(published)) if published.is_assigned() => Ok(published),
             (None, Ok(published)) => {
                 // No interface has the published address. Use the configuration if an interface has
-                // its address, and otherwise keep the published file.
+                // the configured address, and otherwise keep the published file.
                 Ok(self.read_config().ok().filter(Membership::is_assigned).unwrap_or(published))
             }
             (_, published) => self.read_config().or_else(|problem| {

@@ -23,8 +23,8 @@ use crate::config::model::Config;
 use crate::config::netns::Container;
 use crate::container::engine::Docker;
 
-/// How long a member gets to start. It may wait 30 s for the interface, and then for peers that do
-/// not answer.
+/// How long we wait for a member to start. The member may wait 30 s for the interface, and then for
+/// peers that do not answer.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a member with configured peers must stay alone before we report it as alone.
 /// Alertmanager dials a missing peer again after 15 s at the latest.
@@ -61,8 +61,8 @@ pub(crate) struct Standing {
     pub(crate) process: Option<Process>,
     /// Why the member cannot move by a rolling restart.
     pub(crate) exception: Option<Exception>,
-    /// True if the member is alone although its flags name peers, and a member on the overlay could
-    /// join it.
+    /// True if the member is alone although its flags name peers, and it listens on all addresses,
+    /// so that a member on the overlay could join it.
     pub(crate) awaits_peers: bool,
     /// For a member on the overlay: the machines whose member answers through the tunnel, and has
     /// not moved.
@@ -187,7 +187,7 @@ impl Standing {
 }
 
 impl Target<'_> {
-    /// Returns the member's process; `None` if it is certain that none runs.
+    /// Returns the member's process; `None` if it is certain that no member runs.
     fn find(&self, config: &Config) -> Result<Option<Process>, PollError> {
         let (name, process, is_started, is_attached) = match self {
             Self::Any => return only_alertmanager(),

@@ -22,9 +22,9 @@ pub(crate) struct Confinement {
     named_uids: BTreeSet<u32>,
     /// True if a named user has a dynamic uid, or does not exist yet.
     uid_may_change: bool,
-    /// The listeners when the names were last looked up.
+    /// The listeners at the time of the last lookup of the user names.
     listeners_at_lookup: Option<ListenerSummary>,
-    /// The uids in `/etc/passwd` when the names were last looked up.
+    /// The uids in `/etc/passwd` at the time of the last lookup of the user names.
     local_uids: BTreeSet<u32>,
     /// The other listeners on the gossip port when the member was last seen on the overlay, and the
     /// member's uid at that time.
@@ -82,9 +82,10 @@ impl Confinement {
         let others = on_port().chain(&sockets.udp).filter(|socket| !is_confined(socket));
 
         // Decide whether a new listener is the member, started outside the overlay. A wildcard
-        // listener counts, because the member could not bind the port beside it. A listener on a
-        // single address counts only if we have seen the member before, because it may otherwise be
-        // a webhook receiver that was there first.
+        // listener counts, because the member could not bind its overlay address while another
+        // program held the port on all addresses. A listener on a single address counts only if we
+        // have seen the member before, because the listener may otherwise be a webhook receiver
+        // that was there first.
         let replaces_member = |socket: &Socket| {
             let is_new = self.neighbours.iter().all(|known| known.address != socket.address);
             is_new && (socket.address.ip().is_unspecified() || self.member_uid.is_some())
@@ -103,8 +104,8 @@ impl Confinement {
     /// cover such a socket.
     pub(crate) fn other_port(&self, config: &Config) -> Option<SocketAddr> {
         let all = outside_overlays(&Sockets::list_all(), config);
-        // Skip hushwire's own port too: it may belong to the same user, and also have both TCP and
-        // UDP.
+        // Skip hushwire's own port too: it can look like a gossip port, because it may belong to
+        // the same user and listen on both TCP and UDP.
         let known = [config.gossip_port(), config.interface.listen_port];
         let is_uncovered = |socket: &&Socket| {
             self.named_uids.contains(&socket.uid) && !known.contains(&socket.address.port())
@@ -140,7 +141,7 @@ impl Confinement {
         }
 
         // The names were resolved after these sockets appeared, so a socket with a different, fixed
-        // uid belongs to another user. Do not conclude that if no name has resolved, because the
+        // uid belongs to another user. Skip this inference if no name has resolved, because the
         // lookup itself may have failed.
         let fixed_uids_on_port = on_port.map(|socket| socket.uid);
         let fixed_uids_on_port = fixed_uids_on_port
@@ -164,7 +165,7 @@ pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
 
 /// Returns the rules for this process's namespace, based on its current sockets.
 pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
-    // Ignore a failure to list the sockets; the running parent warns of it.
+    // Ignore a failure to list the sockets; the daemon's parent process logs a warning about that.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
     let expects_member = config.interface.has_alertmanager && !is_interface_in_other_netns(config);
     Confinement::default().update(strict, config, &sockets, expects_member)

@@ -39,8 +39,8 @@ pub(super) fn split(text: &str) -> Result<Vec<Word>, Unclosed> {
     split_chars(&text.char_indices().map(|(at, c)| (c, at..at + c.len_utf8())).collect::<Vec<_>>())
 }
 
-/// Returns the text of each word. With an unclosed quote, which systemd tolerates, it splits at
-/// whitespace.
+/// Returns the text of each word. If a quote is not closed, which systemd tolerates, the text is
+/// split at whitespace instead.
 pub(super) fn unquoted(text: &str) -> Vec<String> {
     match split(text) {
         Ok(words) => words.iter().map(Word::text).collect(),

@@ -12,8 +12,8 @@ use crate::text::{flag, shell, wrap};
 
 /// The name that the Compose file gives to a formerly anonymous volume.
 const VOLUME_KEY: &str = "alertmanager-storage";
-/// The comment on the lines that use [`VOLUME_KEY`]. A rollback to the old Compose file would give
-/// the container a new, empty volume.
+/// The comment on the lines that use [`VOLUME_KEY`]. Without those lines, a rollback to the old
+/// Compose file would give the container a new, empty volume.
 const KEEP_COMMENT: &str = "  # keep this in a rollback";
 
 /// The lines to add to a container's definition.
@@ -21,7 +21,8 @@ pub(crate) struct Additions<'a> {
     container: &'a AlertmanagerContainer,
     /// The launcher's arguments, up to Alertmanager's binary.
     launcher: &'a [String],
-    /// Alertmanager's binary and flags, if the launcher can simply go in front of them.
+    /// Alertmanager's binary and flags, to put after the launcher. `None` if the container has the
+    /// launcher already, or does not run Alertmanager directly.
     command: Option<Vec<String>>,
     /// The host directories that the container needs and does not mount yet.
     missing_directories: Vec<&'static str>,
@@ -57,8 +58,8 @@ impl<'a> Additions<'a> {
 
     /// Returns the lines for a machine, with their instructions.
     ///
-    /// `old_port` is the gossip port, and is given if the member stops using its old transport. The
-    /// instructions then say to stop publishing that port, and to delete the TLS flag.
+    /// `old_port` is the gossip port, and is `Some` if the member stops gossiping outside the
+    /// overlay. The instructions then say to stop publishing that port, and to delete the TLS flag.
     pub(crate) fn render(mut self, machine: &str, old_port: Option<u16>) -> String {
         let drops_tls =
             old_port.is_some() && self.container.flags().is_some_and(|flags| flags.has_tls());
@@ -163,8 +164,8 @@ impl<'a> Additions<'a> {
         text
     }
 
-    /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the source for the
-    /// anonymous volume.
+    /// Returns the mounts to add, each as `SOURCE:TARGET`. `storage` is the name under which to
+    /// mount the formerly anonymous volume.
     fn volumes(&self, storage: &str) -> Vec<String> {
         let mounts = self.missing_directories.iter().map(|path| format!("{path}:{path}:ro"));
         let storage =
@@ -180,8 +181,8 @@ fn remove_flag(words: &mut Vec<String>, name: &str) {
     }
 }
 
-/// Returns true for an anonymous volume of an earlier container, which Compose passes on by its
-/// generated name.
+/// Returns true for an anonymous volume of an earlier container, which Compose has mounted into
+/// this container under the volume's generated name.
 fn is_inherited_volume(container: &AlertmanagerContainer, mount: &Mount) -> bool {
     container.details.service().is_some()
         && mount.name.len() == 64

@@ -95,8 +95,8 @@ impl AlertmanagerContainer {
             || self.process.is_some_and(|process| process.launch_mode().is_some())
     }
 
-    /// Returns true if the container uses the launcher. While no Alertmanager runs, mounting the
-    /// launcher is enough, because a start script may call it.
+    /// Returns true if the container uses the launcher. While no Alertmanager runs, a mount of the
+    /// launcher counts as use, because a start script may call the launcher.
     pub(crate) fn is_prepared(&self) -> bool {
         let is_mounted =
             self.details.on_host(Path::new(LAUNCHER)).is_some_and(|path| path.is_file())
@@ -172,7 +172,8 @@ impl AlertmanagerContainer {
         })
     }
 
-    /// Returns the volume that holds a path, if the container's definition does not name it.
+    /// Returns the volume that holds a path, if the container's definition does not name that
+    /// volume.
     pub(crate) fn anonymous_volume(&self, path: &Path) -> Option<&Mount> {
         let mount = self.details.mount_of(path).filter(|mount| mount.kind == "volume")?;
         self.details.implicit_mounts().find(|implicit| implicit.destination == mount.destination)
@@ -185,8 +186,9 @@ impl AlertmanagerContainer {
         real(&source) == real(Path::new(directory))
     }
 
-    /// Returns true if Docker itself restarts the container, but would no longer do so after a
-    /// SIGHUP. A Compose service counts even without a policy, because the guides give it one.
+    /// Returns true if the container needs an explicit stop signal. Without one, Docker stops
+    /// applying the restart policy once it has sent the container a SIGHUP. A Compose service
+    /// counts even without a restart policy, because our guides add one.
     pub(crate) fn needs_stop_signal(&self) -> bool {
         let details = &self.details;
         let has_other_owner = details.is_orchestrated() || details.podman_unit().is_some();

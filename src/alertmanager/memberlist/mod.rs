@@ -64,7 +64,8 @@ pub(crate) enum Error {
     Timeout(Duration),
     /// The member did not respond to the request, but did respond to a TLS probe.
     Tls,
-    /// The response began, but did not end. `TimedOut` if it was still arriving.
+    /// The response began, but did not end. The error's kind is `TimedOut` if the response was
+    /// still arriving at the deadline.
     Truncated(io::Error),
     /// The response is not memberlist's.
     Malformed,
@@ -188,8 +189,8 @@ pub(crate) fn state_size(address: SocketAddr, label: &str, timeout: Duration) ->
     size
 }
 
-/// Returns true if the port speaks TLS. This takes a separate probe, because a member with TLS
-/// ignores a plaintext request, and so looks like a slow member.
+/// Returns true if the port speaks TLS. Detecting TLS needs a separate probe, because a member with
+/// TLS ignores a plaintext request, and so looks like a slow member.
 pub(crate) fn speaks_tls(address: SocketAddr) -> bool {
     let mut head = [0; 2];
     let probed = TimedStream::tcp(address, TLS_PROBE_TIMEOUT).and_then(|mut stream| {

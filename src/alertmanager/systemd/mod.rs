@@ -128,7 +128,8 @@ impl Service {
         self.binary().is_some()
     }
 
-    /// Returns the arguments that Alertmanager will get at its next start, if `ExecStart` has them.
+    /// Returns the arguments that Alertmanager will get at its next start, if `ExecStart` runs
+    /// Alertmanager directly.
     fn next_arguments(&self) -> Option<Vec<OsString>> {
         let words = self.words();
         let binary = self.binary()?;
@@ -140,7 +141,7 @@ impl Service {
         properties.extend(self.environment_files().map(|path| format!("EnvironmentFile=-{path}")));
 
         // Let systemd expand the variables, by running `printf` with the same arguments in a
-        // transient unit. Only systemd knows its exact rules.
+        // transient unit. Only systemd knows its exact rules of expansion.
         let mut arguments = vec!["--quiet", "--pipe", "--collect"];
         arguments.extend(properties.iter().flat_map(|property| ["--property", property]));
         arguments.extend(["--", "printf", "%s\\0", "-"]);
@@ -308,7 +309,7 @@ impl Service {
     }
 
     /// Returns the cluster label of the service's Alertmanager, running or not. The result is empty
-    /// if there is no label, or a wrapper hides it.
+    /// if there is no label, or if the service is stopped and only its wrapper knows the flags.
     pub(crate) fn cluster_label(&self) -> String {
         match self.alertmanager() {
             Some(process) => process.flags().label(),

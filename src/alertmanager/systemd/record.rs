@@ -45,7 +45,7 @@ pub(crate) enum Mode<'a> {
 }
 
 impl Mode<'_> {
-    /// Returns the resulting launch mode; `None` if that depends on the unit's flags.
+    /// Returns the resulting launch mode; `None` if the launch mode depends on the unit's flags.
     pub(crate) fn launch_mode(self) -> Option<LaunchMode> {
         match self {
             Self::Overlay { migration, .. } => Some(LaunchMode::for_step(migration)),
@@ -92,8 +92,8 @@ pub(crate) fn is_attached(unit: &str) -> bool {
     read(unit).is_some_and(|text| text.contains("\nmode=overlay\n"))
 }
 
-/// Returns the launch mode that a unit's record asks for; `None` without a record, or if that
-/// depends on the unit's flags.
+/// Returns the launch mode that a unit's record asks for; `None` if the unit has no record, or if
+/// the mode depends on the unit's flags.
 pub(crate) fn launch_mode(unit: &str) -> Option<LaunchMode> {
     let text = read(unit)?;
     let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
@@ -132,8 +132,8 @@ pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
     ])
 }
 
-/// Deletes a record. With the last record, it also deletes the generator, and the launch script
-/// unless a wrapper still calls it.
+/// Deletes a record. If no record remains, also deletes the generator. The launch script is deleted
+/// then too, unless a wrapper still calls it.
 pub(super) fn delete(unit: &str, is_script_needed: impl FnOnce() -> bool) -> io::Result<()> {
     let record = path(unit);
     if record.exists() {
@@ -162,7 +162,7 @@ pub(crate) fn update_scripts() -> io::Result<()> {
     install(&[(Path::new(GENERATOR), GENERATOR_SCRIPT, 0o755)])
 }
 
-/// Installs the launch script. For a unit without a record, it changes no flag.
+/// Installs the launch script. The script changes no flag of a unit without a record.
 pub(crate) fn install_launch_script() -> io::Result<()> {
     install(&[(Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755)])
 }
@@ -199,8 +199,8 @@ pub(super) fn units() -> Vec<String> {
 /// Returns the word of a command that the launch script identifies as Alertmanager's binary.
 pub(super) fn find_alertmanager<'a>(command: impl Iterator<Item = &'a str>) -> Option<String> {
     let mut shell = Command::new("/bin/sh");
-    // Give the shell its own process group. It unblocks signals, so Ctrl-C would kill it, and we
-    // would wrongly conclude that the command has no Alertmanager.
+    // Give the shell its own process group. The shell unblocks signals, so in our group Ctrl-C
+    // would kill it, and we would wrongly conclude that the command has no Alertmanager.
     shell.process_group(0);
     let output =
         shell.args(["-c", LAUNCH_SCRIPT, "launch", "--find"]).args(command).output().ok()?;

@@ -1,7 +1,7 @@
 //! The `Name=value` lines of a systemd unit, from its files or from `systemctl show`.
 //!
-//! Sections are ignored, and nothing is expanded. `generator.sh` has its own parser, since it
-//! runs without the binary.
+//! Sections are ignored, and nothing is expanded. `generator.sh` has its own parser, since it must
+//! work without the hushwire binary.
 
 use crate::alertmanager::words;
 
