@@ -128,7 +128,7 @@ impl<'a> Block<'a> {
 }
 
 impl Display for Block<'_> {
-    /// Names the machine in an error about another machine.
+    /// Formats the machine's name and line, for an error in another machine's block.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = self.section.line();
         match &self.name {
@@ -207,8 +207,8 @@ fn warn_of_keepalive(blocks: &[Block<'_>]) {
 
 /// Reports overlay addresses that overlap with an endpoint, or with an earlier block's addresses.
 fn check_address_overlaps(blocks: &[Block<'_>]) {
-    // Endpoint addresses count as taken. If one were an overlay address too, the firewall would
-    // drop the tunnel's own datagrams to it.
+    // Endpoint addresses count as taken. If an endpoint's address were also an overlay address, the
+    // firewall would drop the tunnel's own datagrams to that endpoint.
     let mut owners: Vec<(IpNet, &str, &Block<'_>)> = Vec::new();
 
     for block in blocks {
@@ -237,8 +237,8 @@ fn check_address_overlaps(blocks: &[Block<'_>]) {
 
 /// Returns true if versions 0.1 and 0.2 refuse the endpoints of a block.
 pub(super) fn has_new_endpoints(block: &Block<'_>) -> bool {
-    // 0.1 and 0.2 accept neither a list nor `tcp:`. A list with one entry is recognized by its
-    // offsets: the entry starts later than the value as a whole.
+    // Versions 0.1 and 0.2 accept neither a list nor `tcp:`. A list with one entry is recognized by
+    // its byte offsets: the entry starts after the `[`, and so later than the value as a whole.
     let value_offset = block.section.offset(endpoint::KEY);
     block.endpoints.len() > 1
         || block
@@ -262,8 +262,9 @@ fn warn_of_duplicate_endpoints(blocks: &[Block<'_>]) {
     }
 }
 
-/// Warns if this machine does not listen on the port of its own endpoint, or if neither it nor a
-/// peer has an endpoint. `listen_port` is 0 if the file does not set it.
+/// Warns if this machine does not listen on the port of its own endpoint. Also warns of each peer
+/// that cannot connect because both it and this machine lack an endpoint. `listen_port` is 0 if the
+/// file does not set it.
 pub(super) fn check_own_endpoints(blocks: &[Block<'_>], own: usize, listen_port: u16) {
     let Some(block) = blocks.get(own) else { return };
     let mut udp_endpoints =

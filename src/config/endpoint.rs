@@ -1,9 +1,9 @@
 //! `endpoint` in a `[[peer]]` block: the underlay address at which other machines reach that
 //! block's machine.
 //!
-//! It is a single value, or a list that is tried in order for failover. An entry with `tcp:` is the
-//! TCP fallback while UDP is blocked: the machine listens on its port, and the others connect to
-//! it.
+//! The value is one endpoint, or a list that is tried in order for failover. An entry with `tcp:`
+//! is the TCP fallback while UDP is blocked: the machine listens on that entry's port, and the
+//! other machines connect to it.
 
 use std::fmt::{self, Display};
 use std::net::{IpAddr, SocketAddr};
@@ -91,7 +91,7 @@ impl FromStr for PeerEndpoint {
 
         let lower = text.to_lowercase();
         let (protocol, host_and_port) = match lower.strip_prefix(TCP) {
-            // `tcp:` is a prefix only if a host and a port follow. In `tcp:51820`, it is a host
+            // `tcp:` is a prefix only if a host and a port follow. In `tcp:51820`, `tcp` is a host
             // name.
             Some(rest) if rest.contains(':') => (Protocol::Tcp, text.split_at(TCP.len()).1),
             _ => (Protocol::Udp, text),
@@ -164,8 +164,8 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
         }
     }
 
-    // Skip a host name such as `None` with a warning. It never resolves, but an error would reject
-    // a file that version 0.2 has accepted.
+    // Skip a host name such as `None`, and only warn. The name never resolves, but an error would
+    // reject a file that version 0.2 accepted.
     for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.has_undefined_host()) {
         let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
         section.warn_at(at, KEY, ValueError::new(problem).hint(NAT_HINT));

@@ -29,7 +29,7 @@ pub(super) const MISSING_FILE_HINT: &str =
 pub struct ValueError(String);
 
 impl ValueError {
-    /// Creates an error from its first line, which names the given value.
+    /// Creates an error. `problem` is its first line, and names the value that was given.
     pub fn new(problem: impl Into<String>) -> Self {
         Self(problem.into())
     }
@@ -92,7 +92,7 @@ pub(super) struct Report<'a> {
     warnings: RefCell<Messages>,
 }
 
-/// Each message with its byte offset. An error about a missing key may have none.
+/// Each message with its byte offset in the file. An error about a missing key may have no offset.
 type Messages = Vec<(Option<usize>, String)>;
 
 impl<'a> Report<'a> {
@@ -181,7 +181,7 @@ pub(super) fn printable(text: &str) -> String {
 /// Returns true if a text seems to contain a key, even with a few characters missing.
 ///
 /// A key is recognized by a run of at least 40 base64 or hexadecimal characters. A long path can be
-/// such a run too, so base64 must also have at least three uppercase letters.
+/// such a run too, so a base64 run counts only if it has at least three uppercase letters.
 pub(super) fn contains_key_material(text: &str) -> bool {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/').any(|part| {
         let capitals = part.bytes().filter(u8::is_ascii_uppercase).count();

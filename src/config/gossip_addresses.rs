@@ -1,7 +1,7 @@
 //! The members of the cluster: the overlay address at which each Alertmanager listens.
 //!
-//! An Alertmanager has one gossip address, and cannot reach the other address family. So all
-//! machines derive the same family from the same file.
+//! An Alertmanager has one gossip address, and cannot reach members of the other address family. So
+//! all machines must choose the same family, which they derive from the shared file.
 
 use std::net::IpAddr;
 
@@ -18,8 +18,8 @@ impl Config {
 
     /// Returns the overlay address at which the Alertmanager of a peer listens.
     ///
-    /// For a peer without Alertmanager, that is the machine's address. Returns `None` if the peer
-    /// has only subnets.
+    /// For a peer without Alertmanager, returns the machine's overlay address all the same. Returns
+    /// `None` if the peer's allowed IPs are all subnets.
     pub(crate) fn address_of(&self, peer: &Peer) -> Option<IpAddr> {
         self.gossip_address(&host_addresses(peer))
     }
@@ -55,11 +55,11 @@ impl Config {
         1 + members.count()
     }
 
-    /// Picks a machine's gossip address: the first in the members' address family, or else its
-    /// first address.
+    /// Picks a machine's gossip address: its first address in the family that the members use, or
+    /// else its first address of any family.
     fn gossip_address(&self, addresses: &[IpAddr]) -> Option<IpAddr> {
-        // Determine the family only if there is a choice. That scans all peers, and this function
-        // runs for each peer in each poll.
+        // Determine the family only if the machine has several addresses. `prefers_ipv4` scans all
+        // peers, and this function already runs for each peer in each poll.
         let prefers_ipv4 = (addresses.len() > 1).then(|| self.prefers_ipv4());
         let preferred = addresses.iter().find(|address| Some(address.is_ipv4()) == prefers_ipv4);
         preferred.or(addresses.first()).copied()

@@ -22,8 +22,8 @@ pub(crate) fn key_paths(
     credentials(file, environment).chain([original(file, configuration, environment)]).collect()
 }
 
-/// Returns the source file of the service's credential, or else the key file next to the
-/// configuration.
+/// Returns the path of a key outside the credentials directory: the file from which systemd loads
+/// the service's credential, or else the key file next to the configuration.
 pub(super) fn original(file: &Path, configuration: &Path, environment: &Environment) -> PathBuf {
     let source = environment.service.as_ref().and_then(|service| service.source(file));
     configuration.with_file_name(source.unwrap_or(file))
@@ -38,7 +38,8 @@ pub(super) fn credentials(file: &Path, environment: &Environment) -> impl Iterat
         environment.service.as_ref().and_then(|service| service.runtime_credential(file));
     let own = environment.credentials_directory.iter().flat_map(move |directory| {
         let replica_file = own_ordinal().map(|ordinal| format!("{ordinal}.{}", file.display()));
-        // A name with `..` could escape the credentials directory.
+        // Keep only paths directly in the credentials directory, because a name with `..` could
+        // escape it.
         let paths = [Some(directory.join(file)), replica_file.map(|name| directory.join(name))];
         paths.into_iter().flatten().filter(move |path| path.parent() == Some(directory))
     });

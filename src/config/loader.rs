@@ -37,7 +37,7 @@ const CREATE_KEY_HINT: &str =
 struct Hints<'a> {
     /// The hint if the file does not exist, or contains no valid key.
     missing: &'a str,
-    /// The hint if hushwire lacks permission to read the file.
+    /// The hint if hushwire lacks permission to read the file. `None` gives no hint.
     unreadable: Option<&'a str>,
 }
 
@@ -111,7 +111,8 @@ fn for_this_machine(
 
 /// Reads all keys, and finds the block of this machine by its private key.
 ///
-/// Reports each key that cannot be read. Returns `None` if the private key cannot be read.
+/// Returns the index of that block, if the file has one, and the keys. Reports each key that cannot
+/// be read. Returns `None` if the private key cannot be read.
 fn read_keys(
     Parsed { interface, key_files, blocks, .. }: &Parsed<'_>,
     configuration: &Path,
@@ -206,7 +207,8 @@ fn read_site(own: &Block<'_>, interface: &Section<'_>, report: &Report<'_>) -> O
     Some(site)
 }
 
-/// Reports an overlay address outside our own `[[peer]]` block: peers would drop its packets.
+/// Reports a missing overlay address, and an address outside our own `[[peer]]` block. Peers would
+/// drop packets from such an address.
 fn check_address(
     addresses: &[(usize, IpNet)],
     interface: &Section<'_>,

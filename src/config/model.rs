@@ -184,8 +184,8 @@ pub(crate) struct Keys {
     pub(crate) private: PrivateKey,
     /// The preshared key of each peer, in the order of [`Config::peers`].
     pub(crate) preshared: Vec<Option<PresharedKey>>,
-    /// The second preshared key of each peer that has two, during a rotation. `None` stands for no
-    /// preshared key.
+    /// The second preshared key of each peer that has two, during a rotation. A value of `None`
+    /// means that the peer's second choice is to use no preshared key.
     pub(crate) standby: BTreeMap<PublicKey, Option<PresharedKey>>,
 }
 
@@ -208,12 +208,13 @@ pub struct Interface {
     pub has_endpoint: bool,
     /// The ports of the TCP fallback, from our own `[[peer]]` block.
     pub tcp_ports: Vec<u16>,
-    /// The overlay addresses of this machine with their prefix lengths; at least one if the machine
-    /// is known.
+    /// The overlay addresses of this machine with their prefix lengths. There is at least one, once
+    /// the configuration is narrowed to this machine.
     pub address: Vec<IpNet>,
     /// The subnets behind this machine, from our own `[[peer]]` block.
     pub behind: Vec<IpNet>,
-    /// The UDP port on the underlay; 0 if the machine is unknown and the file sets no common port.
+    /// The UDP port on the underlay. It is 0 if the file sets no `listen_port` and the
+    /// configuration is not yet narrowed to one machine.
     pub listen_port: u16,
     pub mtu: Mtu,
     /// The firewall mark of datagrams (`SO_MARK`); 0 means none.
@@ -293,8 +294,8 @@ impl Peer {
 
     /// Returns the subnets behind the machine.
     ///
-    /// A subnet is omitted if the machine has no single address of that family. The subnet then
-    /// contains the machine's own overlay address, and does not lie behind it.
+    /// A subnet is omitted if the machine has no single address of that family. Such a subnet
+    /// contains the machine's own overlay address, and so is not behind the machine.
     pub fn networks(&self) -> impl Iterator<Item = IpNet> {
         self.allowed_ips.iter().copied().filter(|net| !is_single(net) && self.has_family_of(net))
     }

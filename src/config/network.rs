@@ -48,7 +48,7 @@ impl Config {
     /// Returns advice for a file without `network`: a sentence, then the lines to add.
     ///
     /// `others` are the addresses of other interfaces. Returns `None` if the file has `network`, or
-    /// if each candidate subnet contains a foreign address.
+    /// if each candidate subnet contains an endpoint or one of `others`.
     pub(crate) fn proposal(&self, others: &[IpAddr]) -> Option<String> {
         let endpoints = self.peers.iter().flat_map(|peer| &peer.endpoints);
         let endpoints = endpoints.filter_map(|endpoint| Some(endpoint.address()?.ip()));

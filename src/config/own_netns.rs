@@ -1,8 +1,8 @@
 //! The per-machine override of `netns`: a file `NAME.netns` with one line, beside `NAME.toml`.
 //!
 //! The configuration is the same on all machines, but their containers may have different names.
-//! The value is appended to the text of the configuration as a comment, so the worker and the last
-//! good copy get it too, and older versions ignore it.
+//! The override is appended to the text of the configuration as a comment. That way the worker and
+//! the last good copy get the override too, and older versions ignore it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -65,8 +65,8 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
     Ok(combined)
 }
 
-/// Removes an appended `netns` value from a text. If an operator has restored the last good copy,
-/// the file still contains such a value, which may be outdated.
+/// Removes an appended `netns` value from a text. A file contains such a value if an operator has
+/// restored it from the last good copy, and the value may be outdated.
 pub(super) fn strip(text: &str) -> String {
     let mut parts = text.split(OWN_NETNS);
     let mut shared = parts.next().unwrap_or_default().to_owned();

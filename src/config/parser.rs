@@ -30,8 +30,8 @@ pub const DEFAULT_NAME: &str = "hush0";
 const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
 /// The default port of Alertmanager's `--cluster.listen-address`.
 pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
-/// The gossip port of a Grafana Alerting that runs beside Alertmanager. By default it counts as a
-/// second gossip port if `[filter]` allows it for both TCP and UDP.
+/// The gossip port of a Grafana Alerting that runs beside Alertmanager. Unless `[gossip]` sets
+/// `port`, this counts as a second gossip port if `[filter]` allows it for both TCP and UDP.
 const GRAFANA_PORT: u16 = 9095;
 /// How long gossip is kept for resending by default: half of Alertmanager's default push/pull
 /// interval.
@@ -40,7 +40,7 @@ const DEFAULT_RESEND: Duration = Duration::from_secs(30);
 /// Reads the text of a configuration file, and appends this machine's own `netns`.
 ///
 /// If the operator has restored the file from the last good copy, this undoes the edits that
-/// hushwire made to that copy: the hidden `strict` and the appended `netns`.
+/// hushwire made to that copy: it uncomments `strict`, and removes the old appended `netns`.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -48,7 +48,7 @@ pub fn read(path: &Path) -> Result<String, Errors> {
     report_read_error(path, read_text(path).and_then(|shared| own_netns::append(&shared, path)))
 }
 
-/// Like [`read`], without this machine's own `netns`, whose file may be invalid.
+/// Like [`read`], but ignores this machine's `NAME.netns` file, which may be invalid.
 pub(crate) fn read_shared(path: &Path) -> Result<String, Errors> {
     report_read_error(path, read_text(path).map(|text| own_netns::strip(&text)))
 }

@@ -14,13 +14,14 @@ pub(super) const KEY: &str = "preshared_key_file";
 /// name.
 const NONE: &str = "none";
 
-/// The preshared keys that a section allows, as files or as their contents. `None` stands for no
-/// preshared key.
+/// The preshared keys that a section allows, as file names or as the keys in those files. An entry
+/// of `None` stands for using no preshared key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Preshared<T> {
     /// The key that a handshake tries first.
     pub(super) first: Option<T>,
-    /// The alternative during a rotation.
+    /// The alternative during a rotation. `None` if there is no rotation, and `Some(None)` if the
+    /// alternative is to use no preshared key.
     pub(super) second: Option<Option<T>>,
 }
 
@@ -65,7 +66,8 @@ impl Preshared<PathBuf> {
         self.first.iter().chain(self.second.iter().flatten())
     }
 
-    /// Returns the keys in the files. `read` reports its own errors.
+    /// Returns the keys in the files. `read` must report an unreadable file itself, and return
+    /// `None` for it.
     pub(super) fn load<K>(&self, read: impl Fn(&PathBuf) -> Option<K>) -> Preshared<K> {
         let second = self.second.as_ref().map(|file| file.as_ref().and_then(&read));
         Preshared { first: self.first.as_ref().and_then(&read), second }

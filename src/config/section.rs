@@ -147,8 +147,8 @@ impl<'a> Section<'a> {
         self.read(key, |value| string(value, read))
     }
 
-    /// Reads a list of strings. Returns the valid values with their byte offsets; `None` if all are
-    /// invalid.
+    /// Reads a list of strings. Returns the valid values with their byte offsets. Returns `None` if
+    /// the key is missing, or if the list has only invalid values.
     ///
     /// A single string needs no brackets, and commas may separate values within a string.
     pub(super) fn list<T>(

@@ -18,8 +18,9 @@ pub struct ServiceUser {
     /// True if the service runs as its own unprivileged user, and so can read only its credentials
     /// and world-readable files.
     pub is_dynamic: bool,
-    /// The key files that systemd copies for the service: their names in the configuration, and
-    /// their paths. A relative path stands for a credential that only systemd can find or decrypt.
+    /// The key files that systemd copies for the service. Each entry has the file's name in the
+    /// configuration, and the path from which systemd copies it. A relative path stands for a
+    /// credential that only systemd can find or decrypt.
     pub credentials: Vec<(PathBuf, PathBuf)>,
 }
 
@@ -43,14 +44,15 @@ impl ServiceUser {
         }
     }
 
-    /// Returns the file that systemd copies for the service. `file` is its name in the
-    /// configuration.
+    /// Returns the path from which systemd copies a key for the service. `file` is the key's name
+    /// in the configuration.
     pub(super) fn source(&self, file: &Path) -> Option<&Path> {
         let credential = self.credentials.iter().find(|(name, _)| name == file);
         credential.map(|(_, source)| source.as_path())
     }
 
-    /// Returns the running service's copy of a key, if the unit names no plaintext file for it.
+    /// Returns the path of the running service's copy of a key. Returns `None` unless the key is a
+    /// credential that only systemd can find or decrypt.
     pub(super) fn runtime_credential(&self, file: &Path) -> Option<PathBuf> {
         // Use the root directory of PID 1, because the unit's sandbox hides the credentials from
         // `ExecReload=`.
@@ -65,8 +67,8 @@ impl ServiceUser {
         self.source(file).is_some_and(|source| source != usual)
     }
 
-    /// Returns the error for a key that is missing from a secret store, where `hushwire init` would
-    /// not create it.
+    /// Returns the error for a key that is missing from a secret store. The usual hint would not
+    /// help, because `hushwire init` does not write to a secret store.
     pub(super) fn explain_missing(&self, file: &Path) -> Option<ValueError> {
         let unit = &self.name;
         let source = self.source(file)?;
@@ -102,7 +104,7 @@ impl ServiceUser {
 }
 
 /// Returns a hint with the commands that make a configuration world-readable; `None` if it already
-/// is. That is safe, because a configuration contains no secrets.
+/// is. The commands are safe to run, because a configuration contains no secrets.
 pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
     let mut commands = Vec::new();
@@ -116,6 +118,7 @@ pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
         }
     }
 
-    // The text is short, so that a command fits on one line.
+    // Keep the text before the commands short, so that a command fits on the first line without
+    // being wrapped.
     (!commands.is_empty()).then(|| format!("it holds no secrets: run {}", text::list(&commands)))
 }

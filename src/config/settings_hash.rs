@@ -52,7 +52,8 @@ fn values(value: &DeValue<'_>) -> Vec<String> {
     }
 }
 
-/// Normalizes a quoted boolean or hexadecimal number to the form that [`values`] gives it unquoted.
+/// Normalizes a quoted boolean or hexadecimal number to the text that [`values`] returns for the
+/// same value without quotes.
 fn scalar(text: String) -> String {
     let number = text.strip_prefix("0x").and_then(|digits| i64::from_str_radix(digits, 16).ok());
     let boolean = text.to_lowercase().parse::<bool>().ok();

@@ -36,7 +36,8 @@ impl Site {
     /// Reads the file beside a configuration, if there is one.
     ///
     /// # Errors
-    /// A warning that the file is ignored: the tunnel works without it.
+    /// The file is unreadable or invalid. The error is meant as a warning, because the tunnel works
+    /// without the file.
     pub(crate) fn read(configuration: &Path) -> Result<Option<Self>, ValueError> {
         let problem = match file::read(&Self::path_beside(configuration), file::MAX_LEN) {
             Ok(bytes) => match str::from_utf8(&bytes).ok().and_then(Self::parse) {
@@ -79,8 +80,8 @@ impl Site {
         ))
     }
 
-    /// Prepends the Kubernetes Service to the endpoints of each replica in this site. The
-    /// configured endpoints may route through a node that is gone.
+    /// Prepends the Kubernetes Service to the endpoints of each replica in this site. The Service
+    /// comes first because the configured endpoints may route through a node that is gone.
     pub(crate) fn add_services(&self, config: &mut Config) {
         let Some(prefix) = &self.service_prefix else { return };
         for peer in &mut config.peers {

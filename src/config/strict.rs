@@ -1,8 +1,8 @@
 //! `strict` in `[filter]`: the users whose gossip is confined to the tunnel.
 //!
 //! Version 0.3 rejects this key. The last good configuration is therefore stored with the key
-//! commented out by a special prefix, so that 0.3 can still start after a rollback. Later versions
-//! strip that prefix from any file they read.
+//! commented out by a special prefix, so that 0.3 can still start after a rollback. Versions from
+//! 0.4 on strip that prefix from any file they read.
 
 use std::ops::RangeInclusive;
 

@@ -62,7 +62,8 @@ fn explain(text: &str, at: usize, message: &str) -> (usize, ValueError) {
         );
     }
 
-    // Do not quote such a line, because the command in it may have a secret.
+    // Do not quote a pasted prompt in the error, because the command after the prompt may contain a
+    // secret.
     if begins_with_prompt(line) {
         let hint = "delete this line, and keep only what the commands have printed";
         return not_toml(start_of_line, "it looks like a pasted shell prompt", hint);

@@ -1,8 +1,9 @@
 //! Normalizes configuration text as editors, web pages and word processors write it.
 //!
-//! TOML has only ASCII quotes and spaces. Look-alike characters can mean nothing else here, and an
-//! operator could not see the difference, so they are read as their ASCII equivalents. Every
-//! character stays on its line, so error positions match the operator's file.
+//! TOML syntax uses only ASCII quotes and spaces. Look-alike characters, such as typographic
+//! quotes, can mean nothing else here, and an operator could not see the difference. So they are
+//! read as their ASCII equivalents. Every character stays on its line, so error positions match the
+//! operator's file.
 
 use std::borrow::Cow;
 
@@ -13,8 +14,8 @@ const FENCE: &str = "```";
 
 /// Decodes the bytes of a file as UTF-8 or UTF-16.
 pub(super) fn decode(bytes: &[u8]) -> String {
-    // Detect UTF-16 by its byte order mark, or by a zero byte in the first character, which is
-    // otherwise always ASCII.
+    // Detect UTF-16 by its byte order mark, or by a zero byte in the first character. A
+    // configuration begins with an ASCII character, which has a zero byte in UTF-16.
     let unit = match bytes {
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
@@ -66,7 +67,8 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 /// Returns a hash of a configuration, which is the same on every machine and in every version
 /// (FNV-1a).
 ///
-/// It has 48 bits, because Prometheus stores it as a floating-point number.
+/// The hash has only 48 bits, so that it stays exact when Prometheus stores it as a floating-point
+/// number.
 pub(crate) fn hash(text: &str) -> u64 {
     crate::text::fnv::hash64(shared_part(text)) & 0xffff_ffff_ffff
 }
