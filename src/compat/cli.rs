@@ -192,7 +192,8 @@ impl Command {
     }
 }
 
-/// Reads a field of the current type, or calls the method that derives its value.
+/// Reads a field of the current type. With `by METHOD`, calls that method to derive the value
+/// instead.
 macro_rules! read {
     ($current:ident.$field:ident) => {
         $current.$field
@@ -203,7 +204,7 @@ macro_rules! read {
 }
 
 /// Defines the released form of a command's arguments: a struct with the listed fields of the
-/// current type, to which it delegates the parsing.
+/// current type. The struct delegates parsing to the current type.
 macro_rules! released {
     ($name:ident of $current:ty { $($field:ident: $type:ty $(= $method:ident)?,)* }) => {
         #[derive(Debug)]

@@ -11,7 +11,7 @@ use crate::control::uapi::{Errno, Listener, Reply, Request, TypedCall, TypedRepl
 #[derive(Debug)]
 pub struct Call {
     pub request: Request,
-    /// Receives the reply. If it is dropped, the client gets `EIO`.
+    /// Receives the reply. If this sender is dropped without a reply, the client gets `EIO`.
     pub reply: oneshot::Sender<Reply>,
     /// Closes when the reply was sent to the client.
     pub sent: oneshot::Receiver<()>,
@@ -46,7 +46,7 @@ pub async fn ask(
     answer.await.unwrap_or(Reply::Refused(Errno::Io))
 }
 
-/// Returns a channel for typed calls, which forwards them to `calls` and closes when `calls` does.
+/// Returns a channel that forwards typed calls to `calls`. The channel closes when `calls` closes.
 fn forward(calls: mpsc::Sender<Call>, convert: fn(Reply) -> TypedReply) -> mpsc::Sender<TypedCall> {
     let (sender, mut typed) = mpsc::channel(1);
     tokio::spawn(async move {

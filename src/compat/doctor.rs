@@ -70,7 +70,8 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
     check(&current, None).entries.into_iter().map(|entry| entry.finding).collect()
 }
 
-/// Returns an error of the same kind and text. An I/O error cannot be cloned.
+/// Returns a new error of the same kind and text. `ClientError` has no `clone`, because an I/O
+/// error cannot be cloned.
 fn copy_error(error: &ClientError) -> ClientError {
     match error {
         ClientError::NotRunning { interface, path, start } => ClientError::NotRunning {

@@ -59,7 +59,8 @@ pub fn ask(members: &[Member], label: &str, timeout: Duration) -> Vec<Result<Sta
     lists.into_iter().zip(entries).map(state).collect()
 }
 
-/// Returns how the member lists differ `now`, and which entries of `before` a member still lacks.
+/// Describes how the member lists in `now` differ, and which entries of `before` a member still
+/// lacks.
 pub fn differences(now: &[(Member, State)], before: &[(Member, State)], time: i64) -> Vec<String> {
     let lists: Vec<_> = now.iter().map(|(member, state)| (member, &state.alive)).collect();
     let mut differences = list_differences(&lists);

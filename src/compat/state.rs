@@ -1,8 +1,9 @@
 //! Converts between the typed state and its public views, for a command and a daemon of different
 //! versions.
 //!
-//! Versions 0.3 and 0.4 send state as sentences in `conflicts`, and compare them. The sentences
-//! here are therefore a wire format: never reword them. No other file may parse them.
+//! Versions 0.3 and 0.4 send state as sentences in `conflicts`, and recognize each state by
+//! comparing the text. The sentences here are therefore a wire format: never reword them. No other
+//! file may parse them.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +84,8 @@ impl Report {
 }
 
 impl ConfigurationStatus {
-    /// Returns why the last reload has not taken effect. The daemon sends only a sentence.
+    /// Returns why the last reload has not taken effect, parsed from the sentence that the daemon
+    /// sends.
     pub(crate) fn last_refusal(&self) -> Option<Refusal<'_>> {
         self.refusal.as_deref().map(Refusal::parse)
     }
