@@ -32,16 +32,16 @@ pub(crate) struct Alertmanager {
     /// the interface.
     pub(crate) other_containers: Vec<String>,
     /// This machine's Alertmanager, if `member` has no member list.
-    pub(crate) elsewhere: Option<Elsewhere>,
+    pub(crate) off_overlay: Option<OffOverlayMember>,
 }
 
 /// The local Alertmanager while it is not on the overlay, or while hushwire is stopped. Only the
 /// summary uses this.
-pub(crate) struct Elsewhere {
+pub(crate) struct OffOverlayMember {
     /// The address of its gossip port; `None` if the port is closed.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) has_tls: bool,
-    pub(crate) listed: Option<Alive>,
+    pub(crate) member_list: Option<Alive>,
 }
 
 /// The outcome of a launch that did not put Alertmanager on the overlay.
@@ -62,19 +62,19 @@ pub(crate) enum Launch {
 /// The Alertmanager that must gossip on this machine's overlay address.
 pub(crate) struct Member {
     /// The address on which it must listen.
-    pub(crate) own: SocketAddr,
+    pub(crate) expected_address: SocketAddr,
     pub(crate) state: State,
-    /// The address of its gossip socket, if the socket accepts connections to `own`.
-    pub(crate) bound: Option<SocketAddr>,
+    /// The address of its gossip socket, if the socket accepts connections to `expected_address`.
+    pub(crate) bound_address: Option<SocketAddr>,
     /// The sockets on a gossip port that other machines can reach outside the overlay.
     pub(crate) open_ports: Vec<OpenPort>,
     pub(crate) flags: Option<Flags>,
     /// Its cluster label; empty if it has none, or the label is unknown.
     pub(crate) label: String,
     /// The members that it lists; `None` if neither its API nor its gossip port has sent them.
-    pub(crate) listed: Option<Alive>,
+    pub(crate) member_list: Option<Alive>,
     /// The gossip address that it advertises to the other members.
-    pub(crate) advertised: Option<SocketAddr>,
+    pub(crate) advertised_address: Option<SocketAddr>,
     pub(crate) starter: Starter,
 }
 
@@ -138,7 +138,7 @@ pub(crate) struct Listening {
     /// An error completes the sentence "its API …".
     pub(crate) api: Result<Api, String>,
     /// True if its container's copy of the launcher differs from this binary.
-    pub(crate) has_other_launcher: bool,
+    pub(crate) has_launcher_mismatch: bool,
     pub(crate) files: Files,
 }
 
@@ -156,7 +156,7 @@ pub(crate) enum TimerSource {
     NoLauncher,
     /// They are Alertmanager's defaults because of `--no-timers` or a wrapper, or for a reason that
     /// a sidecar cannot see.
-    Choice,
+    OptedOut,
 }
 
 /// The responses of Alertmanager's API.
@@ -284,7 +284,7 @@ impl Member {
 
     /// Returns the address that it advertises, if that is not on this machine's overlay interface.
     pub(crate) fn wrong_address(&self, config: &Config) -> Option<SocketAddr> {
-        self.advertised.filter(|address| !config.own_addresses().contains(&address.ip()))
+        self.advertised_address.filter(|address| !config.own_addresses().contains(&address.ip()))
     }
 
     pub(crate) fn is_in_container(&self) -> bool {

@@ -14,7 +14,7 @@ use crate::health::status::{PeerStatus, Status};
 pub(crate) struct ClusterView {
     pub(crate) cluster: ClusterState,
     /// The index of this machine in the cluster.
-    own: usize,
+    own_index: usize,
     /// The index of each peer in the cluster, by its public key in the status.
     peers: BTreeMap<String, usize>,
     pub(crate) diagnoses: Vec<Diagnosis>,
@@ -27,12 +27,12 @@ impl ClusterView {
         // An older daemon provides no reports from the other machines.
         let mut cluster = daemon.cluster.clone().unwrap_or_else(|| cluster_without_reports(status));
 
-        let own = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
+        let own_index = find_or_insert_own(&mut cluster.cluster.machines, facts, status);
         let peers = peer_indices(&cluster.machines, facts, status);
-        set_own_report(&mut cluster, own, &peers, status);
+        set_own_report(&mut cluster, own_index, &peers, status);
 
         let diagnoses = correlate::diagnoses(&cluster);
-        let mut view = Self { cluster, own, peers, diagnoses };
+        let mut view = Self { cluster, own_index, peers, diagnoses };
         for probe in probes {
             view.apply_probe(probe);
         }
@@ -43,8 +43,9 @@ impl ClusterView {
     }
 
     /// Returns true if a third machine receives from the peer.
-    pub(crate) fn is_running(&self, peer: &PeerStatus) -> bool {
-        self.index(peer).is_some_and(|index| witness(&self.cluster, &[index], self.own).is_some())
+    pub(crate) fn has_witness(&self, peer: &PeerStatus) -> bool {
+        self.index(peer)
+            .is_some_and(|index| witness(&self.cluster, &[index], self.own_index).is_some())
     }
 
     /// Returns the report of a peer, unless another machine relayed it.
@@ -77,11 +78,11 @@ impl ClusterView {
     /// Returns true if a peer is silent for no known reason, and no third machine reports that it
     /// cannot reach the peer either.
     pub(crate) fn is_silent_only_here(&self, peer: &PeerStatus) -> bool {
-        let Some(silent) = self.machine(peer) else { return false };
+        let Some(silent_machine) = self.machine(peer) else { return false };
         let cannot_reach_peer = |(index, machine): (usize, &Machine)| {
-            index != self.own
-                && machine.view_of(silent).is_some()
-                && machine.hears(silent) == Some(false)
+            index != self.own_index
+                && machine.view_of(silent_machine).is_some()
+                && machine.hears(silent_machine) == Some(false)
         };
         self.diagnoses_of(peer).any(|diagnosis| diagnosis.kind.is_silence())
             && !self.cluster.machines.iter().enumerate().any(cannot_reach_peer)
@@ -91,13 +92,15 @@ impl ClusterView {
     pub(crate) fn others_to_fix(&self, diagnosis: &Diagnosis) -> Vec<&str> {
         let machines = self.cluster.machines.iter().enumerate();
         let others =
-            machines.filter(|(index, _)| *index != self.own && diagnosis.at.contains(index));
+            machines.filter(|(index, _)| *index != self.own_index && diagnosis.at.contains(index));
         others.map(|(_, machine)| machine.label()).collect()
     }
 
     /// Returns true if a diagnosis with this cause needs a fix on this machine only.
     pub(crate) fn has_local_diagnosis(&self, cause: Cause) -> bool {
-        self.diagnoses.iter().any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own])
+        self.diagnoses
+            .iter()
+            .any(|diagnosis| diagnosis.kind == cause && diagnosis.at == [self.own_index])
     }
 
     fn apply_probe(&mut self, probe: &PeerProbe) {
@@ -147,7 +150,7 @@ impl ClusterView {
     fn remove_symptoms(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses.retain(|diagnosis| {
-            diagnosis.kind.rank() > Rank::Symptom || !diagnosis.is_between(self.own, index)
+            diagnosis.kind.rank() > Rank::Symptom || !diagnosis.is_between(self.own_index, index)
         });
     }
 
@@ -169,7 +172,7 @@ impl ClusterView {
             known.kind.rank() >= cause.rank() && known.kind != Cause::NoAlertmanager
         };
         if !self.diagnoses_of(peer).any(explains) {
-            let diagnosis = Diagnosis::new(cause, &[index]).affecting(self.own);
+            let diagnosis = Diagnosis::new(cause, &[index]).affecting(self.own_index);
             correlate::merge(&mut self.diagnoses, diagnosis);
         }
     }
@@ -177,7 +180,7 @@ impl ClusterView {
     fn diagnoses_of(&self, peer: &PeerStatus) -> impl Iterator<Item = &Diagnosis> {
         let index = self.index(peer);
         let concerns_peer = move |diagnosis: &&Diagnosis| {
-            index.is_some_and(|peer| diagnosis.is_between(self.own, peer))
+            index.is_some_and(|peer| diagnosis.is_between(self.own_index, peer))
         };
         self.diagnoses.iter().filter(concerns_peer)
     }
@@ -205,10 +208,10 @@ fn machine_without_report(name: &Option<String>, public_key: &str) -> Machine {
 /// Returns the index of this machine. If it is missing, it is inserted at the position of its
 /// `[[peer]]` block.
 fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
-    let configured = facts.config.as_ref().map(|config| &config.interface);
+    let own_interface = facts.config.as_ref().map(|config| &config.interface);
 
     // During a key rotation, the reports identify this machine by the first key in its block.
-    let first_key = configured.and_then(|own| own.public_key).map(|key| key.to_string());
+    let first_key = own_interface.and_then(|own| own.public_key).map(|key| key.to_string());
     let is_own = |machine: &Machine| {
         machine.public_key == status.interface.public_key
             || Some(&machine.public_key) == first_key.as_ref()
@@ -217,7 +220,7 @@ fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Statu
         return own;
     }
 
-    let own = configured.and_then(|own| own.block).unwrap_or_default().min(machines.len());
+    let own = own_interface.and_then(|own| own.block).unwrap_or_default().min(machines.len());
     machines.insert(
         own,
         machine_without_report(&status.interface.machine, &status.interface.public_key),
@@ -249,7 +252,7 @@ fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMa
 /// checks.
 fn set_own_report(
     cluster: &mut ClusterState,
-    own: usize,
+    own_index: usize,
     indices: &BTreeMap<String, usize>,
     status: &DaemonState,
 ) {
@@ -270,7 +273,7 @@ fn set_own_report(
         }
     }
 
-    if let Some(machine) = machines.get_mut(own) {
+    if let Some(machine) = machines.get_mut(own_index) {
         cluster.symptoms.insert(machine.public_key.clone(), symptoms);
         machine.report = Some(Report {
             version: status.version.clone(),

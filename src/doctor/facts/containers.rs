@@ -45,9 +45,9 @@ pub(crate) struct Setup {
     /// True if the interface or the member's gossip port is missing.
     pub(crate) is_member_missing: bool,
     /// The configured container, which need not run Alertmanager.
-    pub(crate) selected: Option<Details>,
+    pub(crate) configured_container: Option<Details>,
     /// A sentence that names the running containers.
-    pub(crate) running: Option<String>,
+    pub(crate) running_summary: Option<String>,
     /// True if the host's copy of the launcher is missing.
     pub(crate) lacks_launcher: bool,
     /// The member's configuration file, if it is the stock image's example file.
@@ -64,7 +64,7 @@ pub(crate) struct Container {
     /// The path of the launcher in its command.
     pub(crate) launcher: Option<PathBuf>,
     /// True if that launcher has `--wait`.
-    pub(crate) waits: bool,
+    pub(crate) has_wait_option: bool,
     pub(crate) mounts_launcher: bool,
     /// True if the launcher can read the overlay addresses there, from the state directory or the
     /// configuration file.

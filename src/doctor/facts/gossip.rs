@@ -27,7 +27,7 @@ pub(crate) struct MemberListing {
     /// True if every peer with a member is healthy.
     pub(crate) has_all_peers: bool,
     pub(crate) present: Vec<String>,
-    pub(crate) missing: Vec<Missing>,
+    pub(crate) missing: Vec<MissingMember>,
     /// Why the missing members could not be probed.
     pub(crate) error: Option<String>,
     /// The members that answer UDP pings.
@@ -38,7 +38,7 @@ pub(crate) struct MemberListing {
 
 /// A member that Alertmanager does not list, and how the local (`here`) and the remote (`there`)
 /// gossip port respond.
-pub(crate) struct Missing {
+pub(crate) struct MissingMember {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
     pub(crate) here: Response,
@@ -71,10 +71,10 @@ pub(crate) enum OtherCluster {
     /// The member has not sent its member list.
     Unlisted,
     Listed {
-        joined: Vec<String>,
+        joined_peers: Vec<String>,
         /// The other healthy peers whose port accepts a connection.
-        apart: Vec<String>,
+        listening_peers: Vec<String>,
         /// The other healthy peers whose port neither accepts nor refuses a connection.
-        silent: Vec<String>,
+        silent_peers: Vec<String>,
     },
 }

@@ -29,7 +29,7 @@ pub(crate) struct Host {
     pub(crate) disabled_unit: Option<String>,
     /// Set if the file has changed since it was loaded. The text names the peers that were removed
     /// from it.
-    pub(crate) drift: Option<String>,
+    pub(crate) config_drift: Option<String>,
     pub(crate) preshared_keys: PresharedKeys,
     /// The disabled sysctls that forwarding to the networks behind this machine needs.
     pub(crate) missing_forwarding: Vec<&'static str>,

@@ -22,7 +22,7 @@ pub(crate) struct Supervisor {
     pub(crate) port_holder: Option<PortHolder>,
     /// The Alertmanager flags that the operator has given, if `hushwire run` has
     /// `--migrate=listen`.
-    pub(crate) first_deploy: Option<Flags>,
+    pub(crate) first_deploy_flags: Option<Flags>,
     pub(crate) files: Files,
     /// The key files that Alertmanager's user can read.
     pub(crate) readable_keys: Vec<PathBuf>,

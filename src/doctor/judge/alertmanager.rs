@@ -56,7 +56,7 @@ impl Section<'_> {
             }
             State::Absent(next_step) => vec![self.not_listening(next_step.as_ref())],
             State::Hung => vec![Check::failed_here(Cause::Hung, "")],
-            State::Listening(listening) => self.listening(listening),
+            State::Listening(listening) => self.listening_checks(listening),
         };
         if self.runs_alone() {
             checks.push(Check::warning(Cause::NoOtherMember, ""));
@@ -74,10 +74,13 @@ impl Section<'_> {
         }
 
         let (failure, candidates) = match self.member.open_ports.first() {
-            Some(port) => (self.open_port(port), None),
+            Some(port) => (self.open_port_failure(port), None),
             None => (
-                Check::failed_here(Cause::NoAlertmanager, &self.member.own.to_string())
-                    .with_fix(self.launcher_fix()),
+                Check::failed_here(
+                    Cause::NoAlertmanager,
+                    &self.member.expected_address.to_string(),
+                )
+                .with_fix(self.launcher_fix()),
                 containers::candidates_hint(self.facts, &self.seen.containers),
             ),
         };
@@ -89,19 +92,19 @@ impl Section<'_> {
         .with_footnote(candidates)
     }
 
-    fn listening(&self, listening: &Listening) -> Vec<Check> {
+    fn listening_checks(&self, listening: &Listening) -> Vec<Check> {
         let Self { facts, config, seen, member } = *self;
         let mut checks = vec![match member.open_ports.first() {
-            Some(port) => self.open_port(port),
+            Some(port) => self.open_port_failure(port),
             None => Check::passed(format!(
                 "it listens on {}, and nowhere outside the overlay",
-                member.own
+                member.expected_address
             )),
         }];
 
         checks.extend(seen.gossip.slow_peer.iter().map(|peer| timers::latency(member, peer)));
-        if let Some(observed) = &listening.timers {
-            checks.extend(timers::checks(&facts.deployment, member, observed));
+        if let Some(observed_timers) = &listening.timers {
+            checks.extend(timers::checks(&facts.deployment, member, observed_timers));
         }
         if let Some(address) = member.wrong_address(config) {
             checks.push(Check::failed_here(Cause::AdvertisedAddress, &address.to_string()));
@@ -110,12 +113,12 @@ impl Section<'_> {
 
         // `strict` would cut off a member that has not migrated. We can rule that out only if the
         // local member is in the cluster, and we have its member list.
-        let may_propose_strict = member.listed.is_some()
+        let may_propose_strict = member.member_list.is_some()
             && !self.runs_alone()
             && !seen.alertmanager.strays.iter().any(|stray| stray.may_be_live());
         checks.extend(strays::strict(facts, &seen.alertmanager.strict, may_propose_strict));
 
-        checks.extend(listening.has_other_launcher.then(launcher_mismatch));
+        checks.extend(listening.has_launcher_mismatch.then(launcher_mismatch));
         checks.extend(paging::checks(config, member, listening));
         let own_files = seen.supervisor.as_ref().map_or(&listening.files, |run| &run.files);
         checks.extend(files::refused_reload(listening, own_files));
@@ -124,7 +127,7 @@ impl Section<'_> {
     }
 
     /// Returns the failure for a gossip port that is open outside the overlay.
-    fn open_port(&self, open: &OpenPort) -> Check {
+    fn open_port_failure(&self, open: &OpenPort) -> Check {
         let Self { config, member, .. } = *self;
         let program = open.program.as_deref().unwrap_or("a program");
         let address = open.address;
@@ -148,7 +151,7 @@ impl Section<'_> {
             return Check::failed_here(Cause::OutdatedAddress, &address.to_string());
         }
 
-        let is_gossip_port = address.port() == member.own.port();
+        let is_gossip_port = address.port() == member.expected_address.port();
         let effect = if open.is_cut_off {
             ", and strict keeps it out of every cluster"
         } else if member.is_in_container() && !is_listening {
@@ -163,9 +166,9 @@ impl Section<'_> {
 
         if !is_gossip_port {
             // A process on another port belongs to another cluster, and needs no launcher.
-            let mut wanted = member.own;
-            wanted.set_port(address.port());
-            failure.with_fix(format!("let it listen on {wanted} alone"))
+            let mut wanted_address = member.expected_address;
+            wanted_address.set_port(address.port());
+            failure.with_fix(format!("let it listen on {wanted_address} alone"))
         } else if let Some(fix) = containers::unpublish_fix(self.facts, &self.seen.containers) {
             failure.with_fix(fix)
         } else if is_listening {
@@ -187,14 +190,14 @@ impl Section<'_> {
     fn may_be_first_deploy(&self) -> bool {
         self.facts.deployment == Deployment::Sidecar
             && !self.config.is_strict()
-            && self.member.bound.is_some_and(|address| address.ip().is_unspecified())
+            && self.member.bound_address.is_some_and(|address| address.ip().is_unspecified())
     }
 
     /// Returns true if Alertmanager lists only itself, although the configuration has other
     /// members.
     fn runs_alone(&self) -> bool {
         self.config.member_count() > 1
-            && self.member.listed.as_ref().is_some_and(|listed| listed.len() == 1)
+            && self.member.member_list.as_ref().is_some_and(|listed| listed.len() == 1)
     }
 
     fn launcher_fix(&self) -> String {
@@ -314,7 +317,7 @@ mod tests {
     #[test]
     fn own_member_outside_the_overlay_is_mentioned_with_its_cause() {
         after(|scene| {
-            scene.member().advertised = Some(address("192.0.2.1:9094"));
+            scene.member().advertised_address = Some(address("192.0.2.1:9094"));
             scene.add_stray("192.0.2.1:9094", StrayState::Live);
         })
         .fails(Cause::AdvertisedAddress, "it advertises 192.0.2.1:9094; member 192.0.2.1:9094");
@@ -334,13 +337,13 @@ mod tests {
 
     #[test]
     fn member_that_lists_only_itself_gets_a_warning() {
-        after(|scene| scene.member().listed = listed(&["10.99.0.1:9094"]))
+        after(|scene| scene.member().member_list = listed(&["10.99.0.1:9094"]))
             .warns(Cause::NoOtherMember, "runs alone");
     }
 
     #[test]
     fn what_cannot_be_judged_is_not_passed() {
-        after(|scene| scene.listening().has_other_launcher = true)
+        after(|scene| scene.listening().has_launcher_mismatch = true)
             .notes("`hushwire install-launcher");
         after(|scene| {
             scene.seen.alertmanager.member = None;

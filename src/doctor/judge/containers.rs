@@ -113,11 +113,11 @@ pub(super) fn unpublish_fix(facts: &Facts, containers: &Containers) -> Option<St
 pub(super) fn candidates_hint(facts: &Facts, containers: &Containers) -> Option<String> {
     let config = facts.config.as_ref()?;
     let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
-    let has_container = match &setup.selected {
+    let has_container = match &setup.configured_container {
         Some(selected) => selected.should_run(),
         None => setup.all.iter().any(|container| container.gets_interface),
     };
-    let running = setup.running.as_ref().filter(|_| !has_container)?;
+    let running = setup.running_summary.as_ref().filter(|_| !has_container)?;
     Some(format!(
         "{running}. For this machine's member, run {}",
         attach_container_command("NAME", config)
@@ -181,12 +181,12 @@ fn wrong_selection(config: &Config, setup: &Setup) -> Option<Check> {
         return Some(not_selected(config, setup, &container.details));
     }
 
-    let selected = setup.selected.as_ref()?;
+    let selected = setup.configured_container.as_ref()?;
     if setup.all.iter().any(|container| container.gets_interface) {
         return None;
     }
     let mut fix = format!("run {} with the right name", attach_container_command("NAME", config));
-    fix.extend(setup.running.iter().map(|running| format!(". {running}")));
+    fix.extend(setup.running_summary.iter().map(|running| format!(". {running}")));
     let message =
         format!("hushwire follows container {}, which runs no Alertmanager", selected.name());
     Some(setup_failure(&message, fix))
@@ -204,10 +204,10 @@ fn not_selected(config: &Config, setup: &Setup, details: &Details) -> Check {
     if !details.state.running {
         fix += ", and deploy the container again";
     }
-    if let Some(Netns::Container(followed)) = netns
-        && let Selector::Name(expected) = &followed.which
-        && followed.which.compose_service().is_none()
-        && setup.selected.is_none()
+    if let Some(Netns::Container(configured_netns)) = netns
+        && let Selector::Name(expected) = &configured_netns.which
+        && configured_netns.which.compose_service().is_none()
+        && setup.configured_container.is_none()
         && details.service().is_some()
     {
         fix += &format!(". Or add `container_name: {expected}` to its service, and deploy it");
@@ -271,8 +271,8 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
 
 /// Returns the command that installs the launcher again for the member's container.
 fn reattach_command(name: &str, config: &Config) -> String {
-    let followed = config.interface.netns.as_ref().map(ToString::to_string);
-    attach_command(&followed.unwrap_or_else(|| format!("docker:{name}")), config)
+    let configured_netns = config.interface.netns.as_ref().map(ToString::to_string);
+    attach_command(&configured_netns.unwrap_or_else(|| format!("docker:{name}")), config)
 }
 
 /// Returns findings about a working member's container that could cause trouble at its next boot,
@@ -326,7 +326,7 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
         let check = note(problem).with_fix(add_line_fix(details, &line, "service"));
         risks.push(check.with_risk("a short stop timeout can lose its silences"));
     }
-    if config.interface.netns.is_some() && member.launcher.is_some() && !member.waits {
+    if config.interface.netns.is_some() && member.launcher.is_some() && !member.has_wait_option {
         let problem =
             "waits only 2 s for its interface, so at a boot it may start alone and page twice";
         let fix = "add --wait=30 after `hushwire exec`, and deploy it again";
@@ -427,7 +427,7 @@ mod tests {
         detached(|scene| scene.container().gets_interface = false)
             .fails(Cause::ContainerSetup, "Or add `container_name: am`");
         detached(|scene| {
-            scene.setup().selected = Some(details(json!({})));
+            scene.setup().configured_container = Some(details(json!({})));
             scene.setup().all.clear();
         })
         .fails(Cause::ContainerSetup, "which runs no Alertmanager");
@@ -436,7 +436,7 @@ mod tests {
     #[test]
     fn other_container_is_only_a_hint() {
         detached(|scene| {
-            scene.setup().running = Some("Alertmanager runs in container b".into());
+            scene.setup().running_summary = Some("Alertmanager runs in container b".into());
             scene.setup().all.clear();
         })
         .fails(
@@ -488,7 +488,7 @@ mod tests {
             .warns(risk, "pages nobody");
         after(|scene| scene.container().ephemeral_storage = Some("/data".into()))
             .warns(risk, "loses its storage");
-        after(|scene| scene.container().waits = false).warns(risk, "add --wait=30");
+        after(|scene| scene.container().has_wait_option = false).warns(risk, "add --wait=30");
         after(|scene| scene.container().anonymous_volume = Some("1e5".into()))
             .notes("by its name, 1e5");
         after(|scene| {

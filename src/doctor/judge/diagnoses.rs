@@ -26,9 +26,9 @@ pub(super) fn checks(
             continue;
         }
 
-        let general = diagnosis.fix(&view.cluster);
+        let general_fix = diagnosis.fix(&view.cluster);
         let failure =
-            Check::diagnosed(cause, diagnosis.message(&view.cluster), &general).about(subject);
+            Check::diagnosed(cause, diagnosis.message(&view.cluster), &general_fix).about(subject);
         let firewall_fix = |direction| {
             let machine = view.others_to_fix(diagnosis).first().copied();
             firewall::overlay_fix(facts, &daemon.state, &seen.firewalls, machine, direction)
@@ -41,7 +41,7 @@ pub(super) fn checks(
             Cause::IngressFirewall => firewall_fix(Direction::In).add_to(failure, ""),
             Cause::EgressFirewall => firewall_fix(Direction::Out).add_to(failure, ""),
             Cause::ConnectionsUnanswered => firewall_fix(Direction::In)
-                .add_to(failure, &format!("{general}; if a firewall drops them, ")),
+                .add_to(failure, &format!("{general_fix}; if a firewall drops them, ")),
             _ => likely::explain(failure, facts, &seen.tunnels.underlay),
         });
     }

@@ -50,10 +50,11 @@ pub(super) fn overlay_fix(
     // After this fix, another rule may still drop the traffic, so also cover each direction that
     // denies by default.
     for direction in quotes_rule.then_some(direction).into_iter().chain([direction.opposite()]) {
-        let mut denying = firewalls.of(direction).to_vec();
-        denying.retain(|firewall| firewall.denies_by_default);
-        if !denying.is_empty() {
-            let advice = AllowedTraffic { direction, ..traffic }.advice(&denying, "here");
+        let mut default_deny_firewalls = firewalls.of(direction).to_vec();
+        default_deny_firewalls.retain(|firewall| firewall.denies_by_default);
+        if !default_deny_firewalls.is_empty() {
+            let advice =
+                AllowedTraffic { direction, ..traffic }.advice(&default_deny_firewalls, "here");
             text += &format!("\nIf you have not yet, also {advice}");
         }
     }

@@ -159,10 +159,10 @@ fn config_file(facts: &Facts, loaded: &ConfigurationStatus, host: &Host) -> Chec
     if loaded.problem.is_some() {
         return Check::failed_here(Cause::RolledBack, "");
     }
-    match (loaded.last_refusal(), &host.drift) {
+    match (loaded.last_refusal(), &host.config_drift) {
         (Some(Refusal::Delayed(reason)), _) => Check::failed_here(Cause::ReloadDelayed, reason),
         (Some(Refusal::Final(reason)), _) => Check::failed_here(Cause::ReloadRefused, reason),
-        (None, Some(revoked)) => Check::failed_here(Cause::NotReloaded, revoked),
+        (None, Some(revoked_peers)) => Check::failed_here(Cause::NotReloaded, revoked_peers),
         (None, None) => {
             Check::passed(format!("{} has no errors, and is loaded", loaded.path.display()))
         }
@@ -359,7 +359,7 @@ mod tests {
             .fails(Cause::ReloadRefused, "a typo");
         after(|scene| scene.loaded().refusal = Some("the reload is delayed: x".into()))
             .fails(Cause::ReloadDelayed, "repair that disk");
-        after(|scene| scene.seen.host.drift = Some(String::new()))
+        after(|scene| scene.seen.host.config_drift = Some(String::new()))
             .fails(Cause::NotReloaded, "has changed");
         after(|scene| scene.loaded().unsaved = Some("disk full".into()))
             .fails(Cause::NoFallback, "disk full");
@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn changed_key_is_named_instead_of_the_changed_file() {
         after(|scene| {
-            scene.seen.host.drift = Some(String::new());
+            scene.seen.host.config_drift = Some(String::new());
             scene.facts.public_key = Some("new".into());
         })
         .fails(Cause::KeyNotReloaded, "`hushwire reload`");

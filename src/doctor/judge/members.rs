@@ -15,7 +15,7 @@ use crate::alertmanager::observe::observed::stale;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::Member;
-use crate::doctor::facts::gossip::{Missing, Response};
+use crate::doctor::facts::gossip::{MissingMember, Response};
 use crate::doctor::facts::{Facts, Observations};
 
 pub(super) fn checks(
@@ -24,7 +24,7 @@ pub(super) fn checks(
     seen: &Observations,
     member: &Member,
 ) -> Vec<Check> {
-    let (Some(listing), Some(listed)) = (&seen.gossip.listing, &member.listed) else {
+    let (Some(listing), Some(listed)) = (&seen.gossip.listing, &member.member_list) else {
         return Vec::new();
     };
 
@@ -64,8 +64,8 @@ pub(super) fn checks(
 }
 
 /// Returns the failure for a member that the local Alertmanager does not list.
-fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
-    let Missing { name: peer, address, here, there, has_no_label } = missing;
+fn explain_missing(facts: &Facts, member: &Member, missing: &MissingMember) -> Check {
+    let MissingMember { name: peer, address, here, there, has_no_label } = missing;
     let failure =
         |cause, detail: &str| Check::failed(cause, Context { machine: THIS_MACHINE, peer, detail });
 
@@ -116,8 +116,9 @@ fn explain_missing(facts: &Facts, member: &Member, missing: &Missing) -> Check {
 /// Describes the member of the local cluster that has this name.
 fn describe_member_named(member: &Member, name: &str) -> Option<String> {
     let (address, _) =
-        member.listed.iter().flatten().find(|(_, listed)| listed == name.as_bytes())?;
-    let place = if *address == member.own { THIS_MACHINE } else { &address.to_string() };
+        member.member_list.iter().flatten().find(|(_, listed)| listed == name.as_bytes())?;
+    let place =
+        if *address == member.expected_address { THIS_MACHINE } else { &address.to_string() };
     Some(format!("{place}: {name:?}"))
 }
 
@@ -146,7 +147,7 @@ mod tests {
     fn lacking(here: Response, there: Response, change: impl FnOnce(&mut Scene)) -> Findings {
         after(|scene| {
             let name = "machine2".into();
-            let missing = Missing {
+            let missing = MissingMember {
                 name,
                 address: address("10.99.0.2:9094"),
                 here,
@@ -187,7 +188,7 @@ mod tests {
     fn surplus_entry_is_stale_or_unknown() {
         let with = |extra, has_all_peers| {
             after(|scene| {
-                scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.2:9094", extra]);
+                scene.member().member_list = listed(&["10.99.0.1:9094", "10.99.0.2:9094", extra]);
                 scene.listing().has_all_peers = has_all_peers;
             })
         };

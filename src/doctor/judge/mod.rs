@@ -75,11 +75,11 @@ fn tunnel_checks(facts: &Facts, daemon: &Daemon, seen: &Observations) -> Vec<Che
 
     let mut checks = host::running(facts, daemon, seen);
     checks.extend(peers::local_drops(facts, daemon, &seen.tunnels));
-    for own in diagnoses.extract_if(.., |check| check.subject == Subject::ThisMachine) {
+    for own_diagnosis in diagnoses.extract_if(.., |check| check.subject == Subject::ThisMachine) {
         // Skip duplicates: the peers can report a cause that this machine has already found, such
         // as a clock step.
-        if checks.iter().all(|check| check.cause() != own.cause()) {
-            checks.push(own);
+        if checks.iter().all(|check| check.cause() != own_diagnosis.cause()) {
+            checks.push(own_diagnosis);
         }
     }
     checks.extend(containers::drop_in(facts, &seen.containers));

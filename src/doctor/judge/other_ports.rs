@@ -11,24 +11,28 @@ pub(super) fn check(OtherPort { own, cluster }: &OtherPort) -> Check {
     let check = match cluster {
         OtherCluster::Labelled => skipped("refuses a request without its cluster label"),
         OtherCluster::Unlisted => skipped("does not list them"),
-        OtherCluster::Listed { joined, apart, silent } => match (&apart[..], &silent[..]) {
-            ([_, ..], _) => {
-                let context = Context {
-                    machine: THIS_MACHINE,
-                    peer: &text::list(apart),
-                    detail: &own.to_string(),
-                };
-                Check::failed(Cause::PortNotJoined, context)
+        OtherCluster::Listed { joined_peers, listening_peers, silent_peers } => {
+            match (&listening_peers[..], &silent_peers[..]) {
+                ([_, ..], _) => {
+                    let context = Context {
+                        machine: THIS_MACHINE,
+                        peer: &text::list(listening_peers),
+                        detail: &own.to_string(),
+                    };
+                    Check::failed(Cause::PortNotJoined, context)
+                }
+                ([], [name, ..]) => Check::note(format!(
+                    "{name} is no member, and does not answer on this port: if it should be one, check the firewalls"
+                )),
+                ([], []) if joined_peers.is_empty() => {
+                    Check::passed("no healthy peer listens on this port")
+                }
+                ([], []) => Check::passed(format!(
+                    "its cluster has every healthy peer that listens there: {}",
+                    joined_peers.join(", ")
+                )),
             }
-            ([], [name, ..]) => Check::note(format!(
-                "{name} is no member, and does not answer on this port: if it should be one, check the firewalls"
-            )),
-            ([], []) if joined.is_empty() => Check::passed("no healthy peer listens on this port"),
-            ([], []) => Check::passed(format!(
-                "its cluster has every healthy peer that listens there: {}",
-                joined.join(", ")
-            )),
-        },
+        }
     };
     check.about(Subject::GossipPort(own.port()))
 }
@@ -50,8 +54,9 @@ mod tests {
             })
         };
         let listed = |counts: [usize; 3]| {
-            let [joined, apart, silent] = counts.map(|count| vec!["machine2".to_owned(); count]);
-            with(OtherCluster::Listed { joined, apart, silent })
+            let [joined_peers, listening_peers, silent_peers] =
+                counts.map(|count| vec!["machine2".to_owned(); count]);
+            with(OtherCluster::Listed { joined_peers, listening_peers, silent_peers })
         };
         listed([1, 0, 0])
             .passes("gossip port 9095: its cluster has every healthy peer that listens there");

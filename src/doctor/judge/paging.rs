@@ -21,22 +21,22 @@ const DEFAULT_PEER_TIMEOUT: Duration = Duration::from_secs(15);
 const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The size of a cluster.
-struct Size {
+struct ClusterSize {
     /// The number of members that the file expects or that Alertmanager lists, whichever is larger.
     members: usize,
     /// The number of expected members that Alertmanager does not list. That many failed peers in
     /// its metrics need no warning.
-    absent: usize,
+    absent_members: usize,
 }
 
-impl Size {
+impl ClusterSize {
     fn of(config: &Config, member: &Member) -> Self {
         let listed: BTreeSet<_> =
-            member.listed.iter().flatten().map(|(address, _)| address.ip()).collect();
+            member.member_list.iter().flatten().map(|(address, _)| address.ip()).collect();
         let peers = config.peers.iter().filter(|peer| peer.has_alertmanager);
         let peers: Vec<_> = peers.filter_map(|peer| config.address_of(peer)).collect();
-        let absent = peers.iter().filter(|ip| !listed.contains(ip)).count();
-        Self { members: listed.len().max(peers.len() + 1), absent }
+        let absent_members = peers.iter().filter(|ip| !listed.contains(ip)).count();
+        Self { members: listed.len().max(peers.len() + 1), absent_members }
     }
 }
 
@@ -45,13 +45,13 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
     let api = match &listening.api {
         Ok(api) => api,
         Err(reason) => {
-            let members = if member.listed.is_none() { ", members" } else { "" };
+            let members = if member.member_list.is_none() { ", members" } else { "" };
             return vec![Check::skipped(format!(
                 "routes, receivers, alerts{members} and version not checked: its API {reason}"
             ))];
         }
     };
-    let size = Size::of(config, member);
+    let size = ClusterSize::of(config, member);
     let unchecked = |topic, error| Check::skipped(format!("{topic} not checked: {error}"));
 
     let mut checks = Vec::new();
@@ -59,7 +59,7 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
     checks.extend(group_interval(member, &api.configuration, size.members));
     match &api.metrics {
         Ok(metrics) => {
-            checks.extend(failed_peers(metrics, size.absent));
+            checks.extend(failed_peers(metrics, size.absent_members));
             checks.extend(failed_requests(metrics, listening.age));
         }
         Err(error) => checks.push(unchecked("failed peers and notifications", error)),
@@ -90,8 +90,8 @@ fn describe_checked(member: &Member, age: Option<Duration>) -> String {
 }
 
 fn start_delay(member: &Member, age: Option<Duration>) -> Option<Check> {
-    let left = member.duration(START_DELAY)?.checked_sub(age?)?;
-    Some(Check::warning(Cause::StartDelay, &duration(left.as_secs_f64())))
+    let remaining_delay = member.duration(START_DELAY)?.checked_sub(age?)?;
+    Some(Check::warning(Cause::StartDelay, &duration(remaining_delay.as_secs_f64())))
 }
 
 /// Warns if `group_interval` is no longer than the last member's wait for its turn to notify. The
@@ -143,8 +143,8 @@ fn shortest_group_interval(configuration: &str) -> Option<Duration> {
     Some(root.min(children))
 }
 
-fn failed_peers(metrics: &Metrics, absent: usize) -> Option<Check> {
-    let detail = match metrics.failed_peers.checked_sub(absent)? {
+fn failed_peers(metrics: &Metrics, absent_members: usize) -> Option<Check> {
+    let detail = match metrics.failed_peers.checked_sub(absent_members)? {
         0 => return None,
         1 => "1 address".to_owned(),
         count => format!("{count} addresses"),
@@ -220,7 +220,7 @@ mod tests {
         after(|scene| scene.metrics().failed_peers = 1).warns(Cause::FailedPeers, "1 address");
         after(|scene| {
             scene.metrics().failed_peers = 1;
-            scene.member().listed = listed(&["10.99.0.1:9094"]);
+            scene.member().member_list = listed(&["10.99.0.1:9094"]);
         })
         .warns(Cause::NoOtherMember, "");
     }

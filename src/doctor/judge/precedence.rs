@@ -143,15 +143,16 @@ impl Row {
 impl Scope {
     fn contains(self, subject: &Subject, facts: &Facts) -> bool {
         let peers = facts.status().into_iter().flat_map(|status| &status.peers);
-        let mut answered = peers.filter(|peer| peer.last_heard.is_some()).map(PeerStatus::label);
+        let mut answered_peers =
+            peers.filter(|peer| peer.last_heard.is_some()).map(PeerStatus::label);
         match (self, subject) {
             (Self::ThisMachine, _) => subject.is_on_this_machine(),
             (Self::ThisMachineWhileStopped, _) => {
                 subject.is_on_this_machine() && facts.daemon.is_err()
             }
             (Self::OtherMachines, _) => !subject.is_on_this_machine(),
-            (Self::NeverAnswered, Subject::ThisMachine) => answered.next().is_none(),
-            (Self::NeverAnswered, Subject::Peer(name)) => answered.all(|label| label != name),
+            (Self::NeverAnswered, Subject::ThisMachine) => answered_peers.next().is_none(),
+            (Self::NeverAnswered, Subject::Peer(name)) => answered_peers.all(|label| label != name),
             (Self::NeverAnswered, _) => false,
         }
     }

@@ -156,9 +156,9 @@ impl Scene {
     pub(super) fn move_member_to(&mut self, open: Option<&str>) {
         let member = self.member();
         member.state = State::Absent(None);
-        member.bound = open.map(address);
-        member.listed = None;
-        member.advertised = None;
+        member.bound_address = open.map(address);
+        member.member_list = None;
+        member.advertised_address = None;
         member.open_ports.clear();
         self.seen.gossip.listing = None;
         if let Some(open) = open {
@@ -210,7 +210,7 @@ impl Scene {
             is_set_up_for_overlay: true,
             gets_interface: true,
             launcher: Some("/opt/hushwire/hushwire".into()),
-            waits: true,
+            has_wait_option: true,
             mounts_launcher: true,
             finds_addresses: true,
             is_on_overlay: true,
@@ -402,18 +402,18 @@ fn member() -> Member {
         timers: Some(Timers { source: TimerSource::Launcher, state_size: 500 }),
         age: Some(Duration::from_secs(60)),
         api: Ok(api),
-        has_other_launcher: false,
+        has_launcher_mismatch: false,
         files: Files { storage: Some(storage), ..Files::default() },
     };
     Member {
-        own,
+        expected_address: own,
         state: State::Listening(Box::new(listening)),
-        bound: Some(own),
+        bound_address: Some(own),
         open_ports: Vec::new(),
         flags: Some(flags),
         label: String::new(),
-        listed: listed(&["10.99.0.1:9094", "10.99.0.2:9094"]),
-        advertised: Some(own),
+        member_list: listed(&["10.99.0.1:9094", "10.99.0.2:9094"]),
+        advertised_address: Some(own),
         starter: Starter::Unknown,
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
         ));
     }
     for stray in others {
-        let is_own = member.is_some_and(|member| member.advertised == Some(stray.address));
+        let is_own = member.is_some_and(|member| member.advertised_address == Some(stray.address));
         let cause = if is_own { Cause::NotMigrated } else { Cause::StrayMember };
         checks.push(failure(facts, &alertmanager.strict, stray, cause));
     }
@@ -186,7 +186,7 @@ mod tests {
         .passes("strict = \"am\"");
         with(|scene| scene.facts.deployment = Deployment::Sidecar).passes("strict = true");
         with(|scene| scene.report().version = "0.3.0".into()).passes("once all machines run 0.4");
-        with(|scene| scene.member().listed = None).omits("strict = ");
+        with(|scene| scene.member().member_list = None).omits("strict = ");
     }
 
     #[test]

@@ -48,10 +48,10 @@ pub(super) fn suggest_publishing(facts: &Facts, checks: &mut [Check]) {
     );
 
     let is_unanswered = |cause: Cause| cause.is_silence() || cause == Cause::PortUnreachable;
-    let mut advised = Vec::new();
+    let mut advised_subjects = Vec::new();
     for check in checks.iter_mut().filter(|check| check.cause().is_some_and(is_unanswered)) {
-        if !advised.contains(&check.subject) {
-            advised.push(check.subject.clone());
+        if !advised_subjects.contains(&check.subject) {
+            advised_subjects.push(check.subject.clone());
             *check = check.clone().with_hint(&hint);
         }
     }
@@ -72,8 +72,8 @@ fn gossip_port_failure(facts: &Facts, supervisor: &Supervisor) -> Option<Check> 
 
     let config = facts.config.as_ref().filter(|_| facts.status().is_some())?;
     let flags = supervisor.flags.as_ref()?;
-    if let Some(given) = &supervisor.first_deploy {
-        return Some(first_deploy(flags, given, config));
+    if let Some(operator_flags) = &supervisor.first_deploy_flags {
+        return Some(first_deploy_failure(flags, operator_flags, config));
     }
 
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
@@ -87,8 +87,8 @@ fn gossip_port_failure(facts: &Facts, supervisor: &Supervisor) -> Option<Check> 
 }
 
 /// Returns the failure for a member that `hushwire run --migrate=listen` has started with `flags`.
-/// `given` are the operator's own flags.
-fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
+/// `operator_flags` are the operator's own flags.
+fn first_deploy_failure(flags: &Flags, operator_flags: &Flags, config: &Config) -> Check {
     let cause = if is_proxied(flags) { Cause::ProxiedFirstDeploy } else { Cause::FirstDeploy };
     let failure = |message: &str, fix: String| Check::diagnosed(cause, message, fix);
     if config.is_strict() {
@@ -102,12 +102,15 @@ fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
     if let Some(port) = flags.gossip_port().filter(|port| *port != config.gossip_port())
         && !is_on_loopback(flags)
     {
-        let ours = config.gossip_port();
+        let overlay_port = config.gossip_port();
         let fix = format!(
             "set `[gossip] port` to {port} in the shared file, allow it in [filter], and restart \
-             `hushwire run`. If a proxy has port {ours}, {QUICK_STEP}"
+             `hushwire run`. If a proxy has port {overlay_port}, {QUICK_STEP}"
         );
-        return failure(&format!("it gossips on port {port}, and the overlay on {ours}"), fix);
+        return failure(
+            &format!("it gossips on port {port}, and the overlay on {overlay_port}"),
+            fix,
+        );
     }
 
     let next = if flags.has_tls() || is_proxied(flags) { QUICK_STEP } else { ROLLING_STEP };
@@ -115,7 +118,7 @@ fn first_deploy(flags: &Flags, given: &Flags, config: &Config) -> Check {
         "check that a new test alert to this member alone pages. Once all members have had the \
          first deploy, {next}"
     );
-    if is_on_loopback(given) && !is_proxied(flags) {
+    if is_on_loopback(operator_flags) && !is_proxied(flags) {
         fix += &format!(
             ". It has left loopback, because port {} was free. If that port is a proxy's, stop the \
              container, start the proxy, start the container, and run `hushwire doctor` again",
@@ -147,7 +150,7 @@ mod tests {
             scene.move_member_to(Some("[::]:9094"));
             scene.add_stray("192.0.2.2:9094", StrayState::Live);
             scene.supervisor().flags = Some(flags(line));
-            scene.supervisor().first_deploy = Some(flags(line));
+            scene.supervisor().first_deploy_flags = Some(flags(line));
             change(scene);
         })
     }

@@ -30,7 +30,10 @@ const SITUATIONS: &[&[Situation]] = &[
             |scene| scene.loaded().refusal = Some("the reload is delayed: x".into()),
             "repair that disk",
         ),
-        (|scene| scene.seen.host.drift = Some("machine3".into()), "machine3 can still connect"),
+        (
+            |scene| scene.seen.host.config_drift = Some("machine3".into()),
+            "machine3 can still connect",
+        ),
     ],
     &[
         (Scene::cut_tunnel, "may also lack this machine's key"),

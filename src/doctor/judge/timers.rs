@@ -29,7 +29,7 @@ pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) 
             let warning = Check::warning(Cause::LauncherTimersMissing, "");
             vec![warning.with_host_fix(start_through_launcher(member))]
         }
-        TimerSource::NoLauncher | TimerSource::Choice => {
+        TimerSource::NoLauncher | TimerSource::OptedOut => {
             default_timers(flags, deployment, member).into_iter().collect()
         }
     };
@@ -54,14 +54,14 @@ fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
 
 /// Returns a note if a member without the launcher's timers probes at the default interval.
 fn default_timers(flags: &Flags, deployment: &Deployment, member: &Member) -> Option<Check> {
-    let unwanted = match flags.duration(PROBE) {
+    let flags_to_remove = match flags.duration(PROBE) {
         None => "--no-timers".to_owned(),
         Some(DEFAULT_PROBE_INTERVAL) => format!("--no-timers or {PROBE}"),
         Some(_) => return None,
     };
     let fix = Advice::UseTimers.or(deployment, start_through_launcher(member));
     Some(Check::passed("it has the default cluster timers, which suit a LAN").with_fix(format!(
-        "an outage of 6 s then causes duplicate notifications. To avoid that, {fix}, without {unwanted}",
+        "an outage of 6 s then causes duplicate notifications. To avoid that, {fix}, without {flags_to_remove}",
     )))
 }
 
@@ -89,9 +89,9 @@ fn heavy_traffic(flags: &Flags, state_size: u64) -> Option<Check> {
             state_size as f64 / 1e6,
             traffic / 1e6
         );
-        let longer = (4.0 * interval).ceil();
+        let longer_interval = (4.0 * interval).ceil();
         Check::passed(message).with_fix(format!(
-            "to send a quarter of that, at the cost of more duplicates in an outage, set this on all members:\n{PUSH_PULL}={longer}s"
+            "to send a quarter of that, at the cost of more duplicates in an outage, set this on all members:\n{PUSH_PULL}={longer_interval}s"
         ))
     })
 }
@@ -105,21 +105,22 @@ fn traffic(state_size: u64, interval: Duration) -> f64 {
 /// Returns the check for a member whose round trip takes longer than Alertmanager's probes wait.
 pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
     let peer = &slow.name;
-    let needed = probe_flags_for(slow.round_trip, member.probe_interval());
+    let needed_flags = probe_flags_for(slow.round_trip, member.probe_interval());
     let round_trip = slow.round_trip.as_millis();
     if member.flags.is_none() {
         // Its flags are hidden, so it may already have the flags that it needs.
-        let is_covered = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
-        let alternative = if is_covered { ", or the timers of `hushwire exec`" } else { "" };
+        let launcher_timeout_suffices = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
+        let alternative =
+            if launcher_timeout_suffices { ", or the timers of `hushwire exec`" } else { "" };
         return Check::skipped(format!(
-            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed}{alternative}"
+            "flags not checked: a round trip to {peer} takes {round_trip} ms, for which it needs {needed_flags}{alternative}"
         ));
     }
 
     let detail =
         &format!("{round_trip} ms, and its probes wait {} ms", member.probe_timeout().as_millis());
     Check::failed(Cause::ProbeTimeout, Context { machine: THIS_MACHINE, peer, detail })
-        .with_fix(format!("start all Alertmanagers with {needed}"))
+        .with_fix(format!("start all Alertmanagers with {needed_flags}"))
 }
 
 /// Returns flags with a margin of half a round trip, to allow for jitter.
@@ -137,7 +138,7 @@ fn probe_flags_for(round_trip: Duration, interval: Duration) -> String {
 mod tests {
     use super::super::scene::{Findings, after, flags};
     use super::*;
-    use TimerSource::{Choice, Launcher, NoLauncher};
+    use TimerSource::{Launcher, NoLauncher, OptedOut};
 
     fn with_timers(line: &str, source: TimerSource, state_size: u64) -> Findings {
         after(|scene| {
@@ -160,8 +161,8 @@ mod tests {
 
     #[test]
     fn other_timers_pass_with_their_cost() {
-        with_timers("", Choice, 500).passes("default cluster timers");
-        with_timers("--cluster.probe-interval=2s", Choice, 500)
+        with_timers("", OptedOut, 500).passes("default cluster timers");
+        with_timers("--cluster.probe-interval=2s", OptedOut, 500)
             .passes("")
             .omits("default cluster timers");
         with_timers("--cluster.pushpull-interval=5s", Launcher, 1_000_000)

@@ -30,8 +30,8 @@ use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_label;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{
-    Alertmanager, Api, Elsewhere, Files, Launch, Listening, Member, Metrics, OpenPort, Starter,
-    State, TimerSource, Timers,
+    Alertmanager, Api, Files, Launch, Listening, Member, Metrics, OffOverlayMember, OpenPort,
+    Starter, State, TimerSource, Timers,
 };
 use crate::doctor::judge::launcher;
 use crate::health::status::{InterfaceStatus, Status};
@@ -51,10 +51,10 @@ pub(super) fn inspect(
     let mut process = None;
 
     let entered = match Inspector::new(facts, status, netns) {
-        Some(inspector) => inspector.inspect_in_netns().map(|mut inside| {
-            process = inside.observed.process.filter(Process::is_alertmanager);
-            found.member = Some(inspector.describe(&inside));
-            found.launch = inside.launch.take();
+        Some(inspector) => inspector.inspect_in_netns().map(|mut in_netns| {
+            process = in_netns.observed.process.filter(Process::is_alertmanager);
+            found.member = Some(inspector.describe(&in_netns));
+            found.launch = in_netns.launch.take();
         }),
         None => {
             found.launch = launch(facts);
@@ -76,18 +76,18 @@ pub(super) fn inspect(
 pub(super) fn launch(facts: &Facts) -> Option<Launch> {
     // Search the containers too, unless the member is known to be in this namespace. The launcher
     // may have refused a step precisely because its container is not on the overlay's network.
-    let mut ours = live_cluster::processes();
-    if record::is_any_attached() || ours.iter().any(Process::is_in_this_namespace) {
-        ours.retain(Process::is_in_this_namespace);
+    let mut alertmanagers = live_cluster::processes();
+    if record::is_any_attached() || alertmanagers.iter().any(Process::is_in_this_namespace) {
+        alertmanagers.retain(Process::is_in_this_namespace);
     }
-    if let Some((message, fix)) = ours.iter().find_map(Process::refusal) {
+    if let Some((message, fix)) = alertmanagers.iter().find_map(Process::refusal) {
         return Some(Launch::Refused { message, fix });
     }
 
     // A wrapper may have dropped the launcher's flags, so the launch mode proves nothing there.
-    let mut direct = discover::alertmanagers()
+    let mut unwrapped_alertmanagers = discover::alertmanagers()
         .filter(|process| process.is_in_this_namespace() && process.wrapper_advice().is_none());
-    direct.find_map(|process| match process.launch_mode()? {
+    unwrapped_alertmanagers.find_map(|process| match process.launch_mode()? {
         LaunchMode::Alone => {
             // Nothing will restart this Alertmanager unless its parent is a launcher.
             let is_supervised = process.parent().is_some_and(|parent| parent.name() == "hushwire");
@@ -100,18 +100,18 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
 }
 
 /// Queries the member wherever it gossips. `process` is the member's process, if visible.
-pub(super) fn elsewhere(
+pub(super) fn query_off_overlay(
     facts: &Facts,
     config: &Config,
     process: Option<Process>,
-) -> Option<Elsewhere> {
+) -> Option<OffOverlayMember> {
     let query = |observed: Observed| {
         let flags = observed.flags.clone().or_else(|| observed.api.as_ref().ok()?.flags());
-        let listed = observed.members(&flags.as_ref().map(Flags::label).unwrap_or_default());
+        let member_list = observed.members(&flags.as_ref().map(Flags::label).unwrap_or_default());
         let has_tls =
-            flags.as_ref().is_some_and(Flags::has_tls) || matches!(listed, Err(Error::Tls));
+            flags.as_ref().is_some_and(Flags::has_tls) || matches!(member_list, Err(Error::Tls));
         let address = observed.gossip.or_else(|| flags?.listen_address());
-        Elsewhere { address, has_tls, listed: listed.ok() }
+        OffOverlayMember { address, has_tls, member_list: member_list.ok() }
     };
     match process {
         Some(process) => process.in_its_netns(|| query(Observed::of(process))),
@@ -145,7 +145,7 @@ struct Inspector<'a> {
     /// The overlay addresses of this machine.
     overlay: Vec<IpAddr>,
     /// The address on which Alertmanager must listen for gossip.
-    own: SocketAddr,
+    expected_address: SocketAddr,
 }
 
 /// The observations that are possible only in the interface's network namespace.
@@ -154,9 +154,9 @@ struct NetnsObservations {
     /// The listening sockets, without those of other clusters.
     listeners: Vec<Listener>,
     /// The listeners on the gossip port whose address no interface has any more.
-    outdated: Vec<SocketAddr>,
+    outdated_addresses: Vec<SocketAddr>,
     label: String,
-    listed: Result<Alive, Error>,
+    member_list: Result<Alive, Error>,
     launch: Option<Launch>,
     /// Another program that holds the gossip port.
     holder: Option<PortHolder>,
@@ -170,21 +170,21 @@ impl<'a> Inspector<'a> {
             return None;
         }
         let config = facts.config.as_ref().filter(|config| config.interface.has_alertmanager)?;
-        let own = SocketAddr::new(config.own_address()?, config.gossip_port());
+        let expected_address = SocketAddr::new(config.own_address()?, config.gossip_port());
         let overlay = interface.address.iter().map(IpNet::addr).collect();
-        Some(Self { facts, config, interface, netns, overlay, own })
+        Some(Self { facts, config, interface, netns, overlay, expected_address })
     }
 
     fn inspect_in_netns(&self) -> io::Result<NetnsObservations> {
-        let Self { facts, overlay, own, .. } = self;
+        let Self { facts, overlay, expected_address, .. } = self;
         self.netns.inside(|| {
-            let mut observed = Observed::at(overlay, own.port());
+            let mut observed = Observed::at(overlay, expected_address.port());
             if observed.api.is_err()
                 && observed.listeners.iter().any(|socket| self.is_in_overlay(socket))
             {
                 // Alertmanager may still be starting: it opens its API after its gossip port.
                 thread::sleep(START_TIMEOUT);
-                observed = Observed::at(overlay, own.port());
+                observed = Observed::at(overlay, expected_address.port());
             }
             // A sidecar cannot see Alertmanager's process.
             if let (None, Ok(api)) = (&observed.flags, &observed.api) {
@@ -192,44 +192,56 @@ impl<'a> Inspector<'a> {
             }
 
             // A program that gossips on the overlay address is the member, whatever its name.
-            let sockets_on_own =
-                observed.listeners.iter().filter(|socket| socket.address == *own).count();
-            let holder = PortHolder::find(&observed.listeners, *own, |process| {
-                sockets_on_own > 1
-                    || port_holder::may_be_member(process, &observed.listeners, own.port())
+            let member_socket_count = observed
+                .listeners
+                .iter()
+                .filter(|socket| socket.address == *expected_address)
+                .count();
+            let holder = PortHolder::find(&observed.listeners, *expected_address, |process| {
+                member_socket_count > 1
+                    || port_holder::may_be_member(
+                        process,
+                        &observed.listeners,
+                        expected_address.port(),
+                    )
             });
 
             let mut listeners = observed.listeners.clone();
-            if sockets_on_own > 0 {
-                sockets::remove_other_clusters(&mut listeners, *own, observed.process);
+            if member_socket_count > 0 {
+                sockets::remove_other_clusters(&mut listeners, *expected_address, observed.process);
             }
-            let outdated = listeners
+            let outdated_addresses = listeners
                 .iter()
                 .map(|listener| listener.address)
-                .filter(|address| address.port() == own.port() && strict::is_address_gone(*address))
+                .filter(|address| {
+                    address.port() == expected_address.port() && strict::is_address_gone(*address)
+                })
                 .collect();
 
             // If Alertmanager's flags are hidden, use the label that the daemon has seen in its
             // gossip. There is none before the first member moves.
             let label =
                 observed.label().or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
-            let listed = observed.members(&label);
+            let member_list = observed.members(&label);
             NetnsObservations {
                 observed,
                 listeners,
-                outdated,
+                outdated_addresses,
                 label,
-                listed,
+                member_list,
                 launch: launch(facts),
                 holder,
             }
         })
     }
 
-    fn describe(&self, inside: &NetnsObservations) -> Member {
-        let (on_overlay, outside): (Vec<_>, Vec<_>) =
-            self.gossip_sockets(inside).into_iter().partition(|socket| self.is_in_overlay(socket));
-        let is_listening = on_overlay.iter().any(|socket| socket.address.port() == self.own.port());
+    fn describe(&self, in_netns: &NetnsObservations) -> Member {
+        let (on_overlay, outside): (Vec<_>, Vec<_>) = self
+            .gossip_sockets(in_netns)
+            .into_iter()
+            .partition(|socket| self.is_in_overlay(socket));
+        let is_listening =
+            on_overlay.iter().any(|socket| socket.address.port() == self.expected_address.port());
 
         // Skip the slow search for the unit if the member listens only on the overlay, because no
         // advice is needed then.
@@ -242,12 +254,12 @@ impl<'a> Inspector<'a> {
             starter::find(deployment, self.interface, self.netns)
         };
 
-        let NetnsObservations { observed, label, listed, outdated, .. } = inside;
+        let NetnsObservations { observed, label, member_list, outdated_addresses, .. } = in_netns;
         let open_port = |socket: &Listener| OpenPort {
             address: socket.address,
             program: socket.process.map(|process| process.name()),
             is_proxy: socket.process.is_some_and(live_cluster::is_proxy),
-            is_address_gone: outdated.contains(&socket.address),
+            is_address_gone: outdated_addresses.contains(&socket.address),
             is_cut_off: socket.process.is_some_and(|process| {
                 process.is_alertmanager() && live_cluster::is_cut_off(process, self.config)
             }),
@@ -257,23 +269,23 @@ impl<'a> Inspector<'a> {
         outside.dedup_by_key(|socket| socket.address);
 
         Member {
-            own: self.own,
-            state: self.state(inside, is_listening, &starter),
-            bound: observed.gossip,
+            expected_address: self.expected_address,
+            state: self.state(in_netns, is_listening, &starter),
+            bound_address: observed.gossip,
             open_ports: outside.iter().map(open_port).collect(),
             flags: observed.flags.clone(),
             label: label.clone(),
-            listed: listed.as_ref().ok().cloned(),
-            advertised: observed.api.as_ref().ok().and_then(api::Api::advertised),
+            member_list: member_list.as_ref().ok().cloned(),
+            advertised_address: observed.api.as_ref().ok().and_then(api::Api::advertised),
             starter,
         }
     }
 
     /// Returns the sockets on a gossip port that other machines can reach, in both hushwire's and
     /// the interface's namespace.
-    fn gossip_sockets(&self, inside: &NetnsObservations) -> Vec<Listener> {
-        let mut all = inside.listeners.clone();
-        let has_member = all.iter().any(|socket| socket.address == self.own);
+    fn gossip_sockets(&self, in_netns: &NetnsObservations) -> Vec<Listener> {
+        let mut all = in_netns.listeners.clone();
+        let has_member = all.iter().any(|socket| socket.address == self.expected_address);
 
         if matches!(self.netns, OverlayNetns::Other(_)) {
             // Ignore our own namespace's listeners on an overlay address, because the interface is
@@ -281,19 +293,23 @@ impl<'a> Inspector<'a> {
             let mut on_host = listeners::all();
             on_host.retain(|socket| !self.is_in_overlay(socket));
             if has_member {
-                sockets::remove_other_clusters(&mut on_host, self.own, inside.observed.process);
+                sockets::remove_other_clusters(
+                    &mut on_host,
+                    self.expected_address,
+                    in_netns.observed.process,
+                );
             }
             all.extend(on_host);
         }
         sockets::retain_reachable_gossip(&mut all, self.config, &self.overlay);
         if !has_member {
-            sockets::remove_unrelated_programs(&mut all, self.own.port());
+            sockets::remove_unrelated_programs(&mut all, self.expected_address.port());
         }
         all
     }
 
-    fn state(&self, inside: &NetnsObservations, is_listening: bool, starter: &Starter) -> State {
-        let NetnsObservations { observed, holder, launch, listed, .. } = inside;
+    fn state(&self, in_netns: &NetnsObservations, is_listening: bool, starter: &Starter) -> State {
+        let NetnsObservations { observed, holder, launch, member_list, .. } = in_netns;
         let deployment = &self.facts.deployment;
         let next_step = || {
             let fix = || launcher::fix(deployment, starter);
@@ -307,7 +323,7 @@ impl<'a> Inspector<'a> {
             State::PortHeld { message: holder.message(), fix: holder.fix() }
         } else if !is_listening {
             State::Absent(launch.is_none().then(next_step).flatten())
-        } else if matches!(listed, Err(Error::Timeout(_))) && !observed.is_protected() {
+        } else if matches!(member_list, Err(Error::Timeout(_))) && !observed.is_protected() {
             State::Hung
         } else {
             State::Listening(Box::new(self.listening(observed)))
@@ -315,7 +331,7 @@ impl<'a> Inspector<'a> {
     }
 
     fn listening(&self, observed: &Observed) -> Listening {
-        let query = || (read_timers(observed, self.own), read_api(observed));
+        let query = || (read_timers(observed, self.expected_address), read_api(observed));
         let (timers, api) = self.netns.inside(query).unwrap_or_else(|error| {
             (None, Err(format!("cannot be reached: {}", OverlayNetns::explain(&error))))
         });
@@ -323,8 +339,9 @@ impl<'a> Inspector<'a> {
             timers,
             age: observed.process.and_then(|process| process.age()),
             api,
-            has_other_launcher: observed.process.is_some_and(|process| {
-                parallel::within(files::TIMEOUT, move || has_other_launcher(process)) == Some(true)
+            has_launcher_mismatch: observed.process.is_some_and(|process| {
+                parallel::within(files::TIMEOUT, move || has_launcher_mismatch(process))
+                    == Some(true)
             }),
             files: Files::default(),
         }
@@ -335,7 +352,7 @@ impl<'a> Inspector<'a> {
     }
 }
 
-fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
+fn read_timers(observed: &Observed, expected_address: SocketAddr) -> Option<Timers> {
     if observed.process.is_some_and(|process| !process.is_alertmanager()) {
         return None;
     }
@@ -343,7 +360,7 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
     let state_size = if flags.has_tls() {
         0
     } else {
-        memberlist::state_size(own, &flags.label(), STATE_TIMEOUT)
+        memberlist::state_size(expected_address, &flags.label(), STATE_TIMEOUT)
     };
 
     // Check the ancestors too: a wrapper such as sudo may have cleared the launcher's environment
@@ -352,14 +369,14 @@ fn read_timers(observed: &Observed, own: SocketAddr) -> Option<Timers> {
         successors(Some(process), Process::parent).any(|process| process.launch_mode().is_some())
     };
     // The launcher sets all missing timers or none. `--no-timers` also turns the leave message off.
-    let source = if leave_opt_out::is_turned_off(own) {
-        TimerSource::Choice
+    let source = if leave_opt_out::is_turned_off(expected_address) {
+        TimerSource::OptedOut
     } else if observed.process.is_some_and(|process| !has_launcher(process)) {
         TimerSource::NoLauncher
     } else if timers::missing(flags).is_empty() {
         TimerSource::Launcher
     } else {
-        TimerSource::Choice
+        TimerSource::OptedOut
     };
     Some(Timers { source, state_size })
 }
@@ -394,10 +411,10 @@ fn select_metrics(scrape: &api::Metrics) -> Metrics {
 
 /// Returns true if the member's container uses a copy of the launcher that differs from this
 /// binary.
-fn has_other_launcher(member: Process) -> bool {
+fn has_launcher_mismatch(member: Process) -> bool {
     let uses_copy = member.other_container().is_some()
         && member.launch_mode().is_some()
         && member.locate(Path::new(LAUNCHER)).exists();
     let both = || fs::read(LAUNCHER).ok().zip(fs::read("/proc/self/exe").ok());
-    uses_copy && both().is_some_and(|(copy, own)| copy != own)
+    uses_copy && both().is_some_and(|(copy, this_binary)| copy != this_binary)
 }

@@ -21,14 +21,14 @@ use crate::sys::namespace::Namespace;
 use crate::sys::tcp;
 use crate::sys::udp::Udp;
 
-/// Returns the conflicts, each with its fix. `running` is the hushwire that runs with this file.
-pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
-    let interface = running.map(|status| &status.interface);
+/// Returns the conflicts, each with its fix. `daemon` is the hushwire that runs with this file.
+pub(crate) fn find_conflicts(config: &Config, daemon: Option<&DaemonState>) -> Vec<Warning> {
+    let interface = daemon.map(|status| &status.interface);
     let name = &config.interface.name;
     let listen_port = config.interface.listen_port;
     let from_error = |error: Error| Warning::other(error.to_string());
 
-    let has_name = interface.is_some_and(|running| running.name == *name);
+    let has_name = interface.is_some_and(|interface| interface.name == *name);
     let taken_name = if has_name { None } else { overlay::name_conflict(name) };
     // systemd holds the TUN and the UDP sockets between two starts of the service, which is not a
     // conflict.
@@ -41,14 +41,15 @@ pub(crate) fn find_conflicts(config: &Config, running: Option<&DaemonState>) -> 
     found.extend(taken_name.filter(|_| !is_held_by_systemd).map(from_error));
     found.extend(ipv6_error(config).map(from_error));
     found.extend(namespace_conflict(config));
-    if !is_held_by_systemd && interface.is_none_or(|running| running.listen_port != listen_port) {
+    if !is_held_by_systemd && interface.is_none_or(|interface| interface.listen_port != listen_port)
+    {
         found.extend(udp_port_error(listen_port).map(Warning::other));
     }
-    found.extend(metrics_conflict(config, running));
-    found.extend(tcp_conflicts(config, running));
+    found.extend(metrics_conflict(config, daemon));
+    found.extend(tcp_conflicts(config, daemon));
 
     let mut own_names = vec![name.clone()];
-    own_names.extend(interface.map(|running| running.name.clone()));
+    own_names.extend(interface.map(|interface| interface.name.clone()));
     found.extend(open_network_warnings(config, &own_names));
     found.extend(overlaps(config, &own_names));
     found
@@ -87,8 +88,8 @@ fn namespace_conflict(config: &Config) -> Option<Warning> {
 fn ipv6_error(config: &Config) -> Option<Error> {
     let interface = &config.interface;
     let network = *interface.address.first()?;
-    let is_elsewhere = interface.netns.is_some() || config.docker_plugin;
-    if is_elsewhere || interface.address.iter().any(|own| own.addr().is_ipv4()) {
+    let is_in_other_netns = interface.netns.is_some() || config.docker_plugin;
+    if is_in_other_netns || interface.address.iter().any(|own| own.addr().is_ipv4()) {
         return None;
     }
 
@@ -103,20 +104,20 @@ fn ipv6_error(config: &Config) -> Option<Error> {
 }
 
 /// Returns the conflict if a process other than the running hushwire holds the metrics port.
-fn metrics_conflict(config: &Config, running: Option<&DaemonState>) -> Option<Warning> {
+fn metrics_conflict(config: &Config, daemon: Option<&DaemonState>) -> Option<Warning> {
     let address = config.metrics?;
     // Test the port by binding it. The socket is closed again at once.
     let error = metrics::listen(address, None).err()?;
     let port = address.port();
-    is_taken(&error, port, running)
+    is_taken(&error, port, daemon)
         .then(|| Warning::new(Kind::TcpPort(port), without_metrics(&error)))
 }
 
 /// Returns a conflict for each TCP fallback port that another process holds.
-fn tcp_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning> {
+fn tcp_conflicts(config: &Config, daemon: Option<&DaemonState>) -> Vec<Warning> {
     let conflict = |port: &u16| {
         let error = tcp::listen(*port, 0).err()?;
-        is_taken(&error, *port, running)
+        is_taken(&error, *port, daemon)
             .then(|| Warning::new(Kind::TcpPort(*port), without_tcp(&error)))
     };
     config.interface.tcp_ports.iter().filter_map(conflict).collect()
@@ -124,11 +125,11 @@ fn tcp_conflicts(config: &Config, running: Option<&DaemonState>) -> Vec<Warning>
 
 /// Returns true if a bind failed because a process other than the running hushwire holds the TCP
 /// port.
-fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool {
+fn is_taken(error: &io::Error, port: u16, daemon: Option<&DaemonState>) -> bool {
     if error.kind() != io::ErrorKind::AddrInUse {
         return false;
     }
-    let Some(running) = running else { return true };
+    let Some(daemon) = daemon else { return true };
 
     let has_port =
         |listener: &listeners::Listener| listener.is_tcp && listener.address.port() == port;
@@ -136,13 +137,13 @@ fn is_taken(error: &io::Error, port: u16, running: Option<&DaemonState>) -> bool
     let Some(owner) = listener.process else {
         // Without CAP_SYS_PTRACE, as in a container, we cannot see the port's owner. Rely on the
         // daemon, which warns of a port that it could not bind.
-        return running.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
+        return daemon.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     };
 
     // The port is ours if the parent or the worker holds it. In version 0.2, `running.pid` is the
     // worker, so the parent's ID must come from its own field.
-    let parent = running.parent.as_ref().map_or(0, |parent| parent.pid);
-    ![running.pid, running.worker_pid, parent].contains(&owner.pid)
+    let parent = daemon.parent.as_ref().map_or(0, |parent| parent.pid);
+    ![daemon.pid, daemon.worker_pid, parent].contains(&owner.pid)
 }
 
 fn udp_port_error(port: u16) -> Option<String> {

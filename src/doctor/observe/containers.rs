@@ -28,9 +28,9 @@ use crate::text::flag;
 /// Total timeout for all requests to Docker.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Inspects the service and the containers. `is_missing` is true if the interface or the member's
-/// gossip port is missing.
-pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Containers {
+/// Inspects the service and the containers. `is_member_missing` is true if the interface or the
+/// member's gossip port is missing.
+pub(super) fn inspect(facts: &Facts, is_member_missing: bool) -> Containers {
     let mut found = Containers::default();
     let Some(config) = facts.config.as_ref().filter(|_| facts.deployment == Deployment::Host)
     else {
@@ -38,14 +38,14 @@ pub(super) fn inspect(facts: &Facts, is_missing: bool) -> Containers {
     };
 
     found.missing_drop_in = missing_drop_in(facts, config);
-    found.unusable_socket = is_missing.then(|| unusable_socket(config)).flatten();
+    found.unusable_socket = is_member_missing.then(|| unusable_socket(config)).flatten();
     let has_containers =
         || matches!(config.interface.netns, Some(Netns::Container(_))) || container::is_host();
     if found.unusable_socket.is_some() || !has_containers() {
         return found;
     }
 
-    if let Err(error) = query_docker(facts, config, is_missing, &mut found) {
+    if let Err(error) = query_docker(facts, config, is_member_missing, &mut found) {
         found.stored_self_references = volumes_from::stored_self_references();
 
         let shows_conflicts = facts.status().is_some() || found.missing_drop_in.is_none();
@@ -61,15 +61,18 @@ fn missing_drop_in(facts: &Facts, in_use: &Config) -> Option<MissingDropIn> {
     // Read the file rather than the configuration in use. Without the drop-in, hushwire falls back
     // to a configuration that names no container.
     let path = &in_use.path;
-    let wanted = config::load_for_all(path).ok()?;
-    let netns =
-        wanted.interface.netns.as_ref().filter(|netns| matches!(netns, Netns::Container(_)))?;
+    let shared_config = config::load_for_all(path).ok()?;
+    let netns = shared_config
+        .interface
+        .netns
+        .as_ref()
+        .filter(|netns| matches!(netns, Netns::Container(_)))?;
     let unit = Unit::find(path)?;
 
-    let lacks = |given: &[String]| netns_capabilities(&wanted, given).is_err();
+    let lacks = |capabilities: &[String]| netns_capabilities(&shared_config, capabilities).is_err();
     let is_installed = match facts.status().and_then(|status| status.parent.as_ref()) {
         Some(parent) if !lacks(&parent.capabilities) => return None,
-        _ if unit.capabilities().is_some_and(|given| lacks(&given)) => false,
+        _ if unit.capabilities().is_some_and(|capabilities| lacks(&capabilities)) => false,
         Some(_) => true,
         None => return None,
     };
@@ -86,7 +89,7 @@ fn unusable_socket(config: &Config) -> Option<UnusableSocket> {
 fn query_docker(
     facts: &Facts,
     config: &Config,
-    is_missing: bool,
+    is_member_missing: bool,
     found: &mut Containers,
 ) -> Result<(), Absent> {
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
@@ -107,7 +110,7 @@ fn query_docker(
 
     let has_driver = facts.status().is_some_and(|status| is_driver(&status.interface));
     if found.missing_drop_in.is_none() && !has_driver && config.interface.has_alertmanager {
-        found.setup = setup(config, &all, &docker, is_missing);
+        found.setup = setup(config, &all, &docker, is_member_missing);
     }
     Ok(())
 }
@@ -116,26 +119,28 @@ fn setup(
     config: &Config,
     all: &[AlertmanagerContainer],
     docker: &Docker<'_>,
-    is_missing: bool,
+    is_member_missing: bool,
 ) -> Option<Setup> {
-    let selected = match &config.interface.netns {
+    let configured_container = match &config.interface.netns {
         // The check of the configured namespace reports this error.
         Some(Netns::Container(container)) => docker.selected(&container.which).ok()?,
         Some(_) => return None,
         None => None,
     };
 
-    let described: Vec<_> =
-        all.iter().map(|container| describe(container, config, selected.as_ref())).collect();
+    let described: Vec<_> = all
+        .iter()
+        .map(|container| describe(container, config, configured_container.as_ref()))
+        .collect();
     let member = all.iter().zip(&described).find(|(_, container)| container.is_member());
-    let working = member.filter(|_| !is_missing);
+    let working_member = member.filter(|_| !is_member_missing);
     Some(Setup {
-        example_configuration: working
+        example_configuration: working_member
             .and_then(|(member, _)| example_configuration(member, docker)),
         all: described,
-        is_member_missing: is_missing,
-        selected,
-        running: container::describe_running(all),
+        is_member_missing,
+        configured_container,
+        running_summary: container::describe_running(all),
         lacks_launcher: !Path::new(LAUNCHER).exists(),
     })
 }
@@ -143,19 +148,19 @@ fn setup(
 fn describe(
     container: &AlertmanagerContainer,
     config: &Config,
-    selected: Option<&Details>,
+    configured_container: Option<&Details>,
 ) -> Container {
     let details = &container.details;
     let volume = container.storage().and_then(|storage| container.anonymous_volume(&storage));
     Container {
         details: details.clone(),
         is_set_up_for_overlay: is_set_up_for_overlay(container, config),
-        gets_interface: match selected {
-            Some(selected) => selected.id == details.id || shares_netns(container, selected),
+        gets_interface: match configured_container {
+            Some(target) => target.id == details.id || shares_netns(container, target),
             None => config.interface.netns.is_none() && details.is_on_host_network(),
         },
         launcher: container.launcher().map(|(path, _)| path),
-        waits: container.has_launcher_option("--wait"),
+        has_wait_option: container.has_launcher_option("--wait"),
         mounts_launcher: container.mounts_from_host(LAUNCHER_DIRECTORY),
         finds_addresses: container.mounts_from_host(STATE_DIRECTORY)
             || container.has_launcher_option("--state-directory")
@@ -170,11 +175,11 @@ fn describe(
 
 fn is_set_up_for_overlay(container: &AlertmanagerContainer, config: &Config) -> bool {
     let (_, options) = container.launcher().unwrap_or_default();
-    let named = flag::value(&options, "--config");
+    let config_option = flag::value(&options, "--config");
     container.details.should_run()
         && container.is_prepared()
         && !container.has_sidecar()
-        && named.map_or(config.has_default_name(), |path| Path::new(path) == config.path)
+        && config_option.map_or(config.has_default_name(), |path| Path::new(path) == config.path)
 }
 
 /// Returns true if a container's Alertmanager runs in the network namespace of another container.

@@ -21,18 +21,18 @@ const ICMP_ERROR_ATTEMPTS: usize = 25;
 
 /// Returns the fault of each UDP endpoint of a silent peer, if this machine can detect one.
 ///
-/// `is_running` is true if a third machine receives datagrams from the peer.
+/// `is_peer_running` is true if a third machine receives datagrams from the peer.
 pub(super) fn probe_silent(
     facts: &Facts,
     peer: &PeerStatus,
-    is_running: bool,
+    is_peer_running: bool,
 ) -> Vec<Option<Fault>> {
     if peer.udp_endpoints().next().is_none() {
-        let is_absent = peer.configured_endpoints.is_empty() && !is_running;
+        let is_absent = peer.configured_endpoints.is_empty() && !is_peer_running;
         return vec![is_absent.then_some(Fault::NeverConnected)];
     }
     parallel::map(peer.udp_endpoints(), |endpoint| {
-        probe_silent_endpoint(facts, peer, endpoint, is_running)
+        probe_silent_endpoint(facts, peer, endpoint, is_peer_running)
     })
 }
 
@@ -80,9 +80,9 @@ fn probe_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Fault> {
         Err(error) => return Some(unresolved(endpoint, &error)),
     };
 
-    let has_several = peer.udp_endpoints().nth(1).is_some();
+    let has_several_endpoints = peer.udp_endpoints().nth(1).is_some();
     let is_used = peer.endpoint.is_some_and(|used| addresses.contains(&used));
-    if !has_several || is_used {
+    if !has_several_endpoints || is_used {
         return None;
     }
 
@@ -94,22 +94,24 @@ fn probe_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Fault> {
 fn probe_silent_endpoint(
     facts: &Facts,
     peer: &PeerStatus,
-    configured: &str,
-    is_running: bool,
+    configured_endpoint: &str,
+    is_peer_running: bool,
 ) -> Option<Fault> {
-    let addresses = match resolve(configured) {
+    let addresses = match resolve(configured_endpoint) {
         Ok(addresses) => addresses,
-        Err(error) => return Some(unresolved(configured, &error)),
+        Err(error) => return Some(unresolved(configured_endpoint, &error)),
     };
-    let endpoint = configured.to_owned();
+    let endpoint = configured_endpoint.to_owned();
 
     // Decide whether the address in use should match the configured endpoint. In Kubernetes it does
     // not, because datagrams come from the peer's pod or, by source NAT, from a node.
     let must_match =
         !matches!(facts.deployment, Deployment::Pod(_)) && peer.udp_endpoints().nth(1).is_none();
-    let is_name = configured.parse::<SocketAddr>().is_err();
+    let is_host_name = configured_endpoint.parse::<SocketAddr>().is_err();
     let address = match (peer.endpoint, addresses.first()) {
-        (Some(used), Some(&resolved)) if must_match && is_name && !addresses.contains(&used) => {
+        (Some(used), Some(&resolved))
+            if must_match && is_host_name && !addresses.contains(&used) =>
+        {
             return Some(Fault::Stale { endpoint, resolved, used });
         }
         (Some(used), _) if must_match || addresses.contains(&used) => used,
@@ -129,7 +131,8 @@ fn probe_silent_endpoint(
     // that error comes from a firewall, and the machines' reports locate the firewall better than
     // this probe.
     probe_local_firewall(address).or_else(|| {
-        (!is_running && is_port_unreachable(address)).then_some(Fault::PortUnreachable(address))
+        (!is_peer_running && is_port_unreachable(address))
+            .then_some(Fault::PortUnreachable(address))
     })
 }
 

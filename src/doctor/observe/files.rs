@@ -97,14 +97,21 @@ fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option
     // access(2) honours capabilities only for root, and capabilities in another user namespace
     // apply only to that namespace's files. If we have to probe without the member's capabilities,
     // a denial proves nothing.
-    let held = member.capabilities()?;
+    let member_capabilities = member.capabilities()?;
     let is_root = member.uid() == Some(0) && !member.is_in_other_userns();
-    let assumed = if is_root { held } else { CapabilitySet::empty() };
-    let is_conclusive =
-        is_root || !held.intersects(CapabilitySet::DAC_OVERRIDE | CapabilitySet::DAC_READ_SEARCH);
+    let probe_capabilities = if is_root { member_capabilities } else { CapabilitySet::empty() };
+    let is_conclusive = is_root
+        || !member_capabilities
+            .intersects(CapabilitySet::DAC_OVERRIDE | CapabilitySet::DAC_READ_SEARCH);
 
     let ids = member.credentials()?;
-    match ids.access(assumed, Some(root.as_fd()), directory.as_fd(), path, CREATE_FILES)? {
+    match ids.access(
+        probe_capabilities,
+        Some(root.as_fd()),
+        directory.as_fd(),
+        path,
+        CREATE_FILES,
+    )? {
         Ok(()) => Some(Access::Writable),
         Err(Errno::ROFS) => {
             Some(Access::ReadOnly { is_in_container: member.other_container().is_some() })

@@ -77,14 +77,20 @@ impl Listings {
     fn read(is_ipv4: bool) -> Self {
         // The unsuffixed command uses either the legacy or the nft back end. The other back end may
         // have rules too.
-        let plain = if is_ipv4 { "iptables" } else { "ip6tables" };
-        let other_back_end =
-            if output(plain, &["--version"]).contains("legacy") { "nft" } else { "legacy" };
-        let iptables = [plain.to_owned(), format!("{plain}-{other_back_end}")].map(|command| {
-            // Unlike `iptables -S`, this loads no kernel module.
-            let saved = output(&format!("{command}-save"), &[]);
-            IptablesListing { command, saved }
-        });
+        let unsuffixed_command = if is_ipv4 { "iptables" } else { "ip6tables" };
+        let other_back_end = if output(unsuffixed_command, &["--version"]).contains("legacy") {
+            "nft"
+        } else {
+            "legacy"
+        };
+        let iptables =
+            [unsuffixed_command.to_owned(), format!("{unsuffixed_command}-{other_back_end}")].map(
+                |command| {
+                    // Unlike `iptables -S`, this loads no kernel module.
+                    let saved = output(&format!("{command}-save"), &[]);
+                    IptablesListing { command, saved }
+                },
+            );
         Self { iptables, nftables: Ruleset::from_nft(&output("nft", &["list", "ruleset"])) }
     }
 

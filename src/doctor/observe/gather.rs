@@ -44,10 +44,11 @@ impl Sources<'_> {
         let mut daemon = match fetch_settled(self.interface) {
             Err(error @ ClientError::Denied(_)) => return Err(error),
             Err(error) => Err(error.with_start(|| (self.start_command)(self.path))),
-            running => running,
+            result => result,
         };
-        let running = daemon.as_ref().ok().and_then(|daemon| daemon.state.configuration.clone());
-        let path = running.as_ref().map_or(self.path, |running| &running.path);
+        let running_config =
+            daemon.as_ref().ok().and_then(|daemon| daemon.state.configuration.clone());
+        let path = running_config.as_ref().map_or(self.path, |loaded| &loaded.path);
 
         // The next start would use the file, or else the last good copy.
         let last_good = LastKnownGood::of(path, self.state_directory);
@@ -56,20 +57,21 @@ impl Sources<'_> {
             Err(errors) => (None, Some(errors)),
         };
         let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
-        let next = file.or_else(|| self.parse_copy(last_good.read(), path));
+        let next_config = file.or_else(|| self.parse_copy(last_good.read(), path));
 
-        let mut conflicts = match &next {
+        let mut conflicts = match &next_config {
             Some((config, _)) => take_conflicts(config, daemon.as_mut().ok()),
             None => Vec::new(),
         };
-        if running.as_ref().is_none_or(|running| !running.reload_successful) {
+        if running_config.as_ref().is_none_or(|loaded| !loaded.reload_successful) {
             conflicts.extend(unreadable_for_service(path));
         }
 
         // Until a reload, the machine must be judged by the configuration in use.
         let status = daemon.as_ref().ok().map(|daemon| &daemon.state);
-        let in_use = status.and_then(|status| drift::loaded_text(status, self.state_directory));
-        let (config, keys) = self.parse_copy(in_use, path).or(next).unzip();
+        let loaded_text =
+            status.and_then(|status| drift::loaded_text(status, self.state_directory));
+        let (config, keys) = self.parse_copy(loaded_text, path).or(next_config).unzip();
 
         let facts = Facts {
             interface: self.interface.to_owned(),

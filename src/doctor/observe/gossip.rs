@@ -13,7 +13,7 @@ use crate::container::overlay_netns::OverlayNetns;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member};
 use crate::doctor::facts::gossip::{
-    Gossip, MemberListing, Missing, OtherCluster, OtherPort, Response, SlowPeer,
+    Gossip, MemberListing, MissingMember, OtherCluster, OtherPort, Response, SlowPeer,
 };
 use crate::doctor::facts::tunnels::PeerProbe;
 use crate::sys::parallel;
@@ -35,7 +35,7 @@ pub(super) fn probe(
         let peers: Vec<_> =
             healthy.iter().copied().filter(|probe| facts.gossips_with(&probe.peer)).collect();
         gossip.slow_peer = slow_peer(facts, netns, member, &peers);
-        if let Some(listed) = &member.listed
+        if let Some(listed) = &member.member_list
             && member.wrong_address(config).is_none()
             && alertmanager.strays.is_empty()
         {
@@ -91,7 +91,9 @@ fn listing(
     let mut missing = Vec::new();
     for PeerProbe { peer, .. } in peers {
         let name = peer.label().to_owned();
-        let address = facts.overlay_address(peer).map(|ip| SocketAddr::new(ip, member.own.port()));
+        let address = facts
+            .overlay_address(peer)
+            .map(|ip| SocketAddr::new(ip, member.expected_address.port()));
         let belongs_to_peer = |address: &SocketAddr| {
             peer.allowed_ips.iter().any(|prefix| prefix.contains(&address.ip()))
         };
@@ -113,7 +115,7 @@ fn listing(
 
     if !member.has_tls() {
         let probe = |(name, address)| {
-            (name, udp_gossip::probe(member.own.ip(), address, listed, &member.label))
+            (name, udp_gossip::probe(member.expected_address.ip(), address, listed, &member.label))
         };
         for (name, udp) in netns.inside(|| parallel::map(present, probe)).unwrap_or_default() {
             match udp {
@@ -127,13 +129,13 @@ fn listing(
 }
 
 /// Requests the state of the local member, and of a remote member that is missing from its list.
-fn probe_missing(member: &Member, name: String, address: SocketAddr) -> Missing {
-    let here = request_state(member.own, &member.label);
+fn probe_missing(member: &Member, name: String, address: SocketAddr) -> MissingMember {
+    let here = request_state(member.expected_address, &member.label);
     let there = request_state(address, &member.label);
     let has_no_label = there == Response::Closed
         && !member.label.is_empty()
         && matches!(request_state(address, ""), Response::State(_));
-    Missing { name, address, here, there, has_no_label }
+    MissingMember { name, address, here, there, has_no_label }
 }
 
 fn request_state(address: SocketAddr, label: &str) -> Response {
@@ -180,23 +182,23 @@ fn other_cluster(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<OtherC
         Err(_) => return Some(OtherCluster::Unlisted),
     };
 
-    let (joined, others): (Vec<_>, Vec<_>) =
+    let (joined_peers, others): (Vec<_>, Vec<_>) =
         peers.iter().partition(|(_, peer)| listed.iter().any(|(address, _)| address == peer));
     let connect = |(name, address): &(&str, SocketAddr)| {
         (name.to_string(), TcpStream::connect_timeout(address, TIMEOUT))
     };
 
-    let mut apart = Vec::new();
-    let mut silent = Vec::new();
+    let mut listening_peers = Vec::new();
+    let mut silent_peers = Vec::new();
     for (name, connection) in parallel::map(others, connect) {
         match connection {
-            Ok(_) => apart.push(name),
+            Ok(_) => listening_peers.push(name),
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
-            Err(_) => silent.push(name),
+            Err(_) => silent_peers.push(name),
         }
     }
-    let joined = joined.iter().map(|(name, _)| name.to_string()).collect();
-    Some(OtherCluster::Listed { joined, apart, silent })
+    let joined_peers = joined_peers.iter().map(|(name, _)| name.to_string()).collect();
+    Some(OtherCluster::Listed { joined_peers, listening_peers, silent_peers })
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub(super) fn running(facts: &Facts, status: &Status, keys: Option<&Keys>) -> Ho
 
     if let Some(running) = &status.configuration {
         host.table = table(&status.interface.name);
-        host.drift =
+        host.config_drift =
             Drift::detect(status, facts.last_good_path.parent()).map(|drift| drift.revoked);
         host.preshared_keys =
             keys.map(|keys| compare_preshared_keys(facts, status, keys)).unwrap_or_default();
@@ -163,13 +163,13 @@ fn compare_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Presha
 #[expect(clippy::disallowed_methods, reason = "the clock itself is checked")]
 fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
     // Without a last good copy, the time of the load is the only evidence.
-    let stored = fs::metadata(&facts.last_good_path).and_then(|file| file.modified()).ok();
+    let stored_at = fs::metadata(&facts.last_good_path).and_then(|file| file.modified()).ok();
     let age = Duration::try_from_secs_f64(status.time - status.started).unwrap_or_default();
     let loaded = status.configuration.as_ref().map_or(0.0, |running| running.loaded);
     let loaded = Duration::try_from_secs_f64(loaded).unwrap_or_default();
 
-    let earliest = stored.max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
-    earliest.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP_THRESHOLD)
+    let earliest_now = stored_at.max(Some(SystemTime::UNIX_EPOCH + loaded + age))?;
+    earliest_now.duration_since(SystemTime::now()).ok().filter(|step| *step >= CLOCK_STEP_THRESHOLD)
 }
 
 /// Asks Docker why no container is on a network of the driver.

@@ -77,9 +77,9 @@ impl DropCounters {
         };
 
         let text = ["snmp", "netstat", "snmp6", "xfrm_stat"].map(read_net).concat();
-        let named = parse_counters(&text);
+        let nstat_values = parse_counters(&text);
         for &(name, cause, scope) in NSTAT_COUNTERS {
-            add(cause, name, scope, None, named.get(name).copied().unwrap_or(0));
+            add(cause, name, scope, None, nstat_values.get(name).copied().unwrap_or(0));
         }
 
         let at_sockets = socket_drops(status);
@@ -127,8 +127,8 @@ impl DropCounters {
         for (counter, value) in now.values {
             let Some(before) = self.values.get(&counter) else { continue };
             let rise = value.saturating_sub(*before);
-            let affected = failing.iter().filter(|peer| counter.may_affect(peer));
-            let peers: Vec<_> = affected.map(|peer| peer.label().to_owned()).collect();
+            let affected_peers = failing.iter().filter(|peer| counter.may_affect(peer));
+            let peers: Vec<_> = affected_peers.map(|peer| peer.label().to_owned()).collect();
             if rise >= DROP_THRESHOLD && !peers.is_empty() {
                 all.push(Drops { cause: counter.cause, counter: counter.name, rise, time, peers });
             }

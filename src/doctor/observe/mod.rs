@@ -87,8 +87,8 @@ fn running(facts: &Facts, daemon: &Daemon, keys: Option<&Keys>) -> Observations 
 /// Inspects Alertmanager, and then its container, its files and what starts it.
 fn member(facts: &Facts, status: &DaemonState, netns: &OverlayNetns) -> Observations {
     let (mut alertmanager, process) = alertmanager::inspect(facts, status, netns);
-    let is_missing = !status.interface.attached || alertmanager.is_missing();
-    let containers = containers::inspect(facts, is_missing);
+    let is_member_missing = !status.interface.attached || alertmanager.is_missing();
+    let containers = containers::inspect(facts, is_member_missing);
 
     // Probe the files only on a host. `supervisor::inspect` probes them for `hushwire run`, and a
     // sidecar cannot see them.
@@ -115,10 +115,11 @@ fn inspect_process(facts: &Facts, process: Option<Process>, seen: &mut Observati
     };
     let process = process.or_else(|| live_cluster::member(config));
     let is_unqueried = |member: &Member| {
-        member.listed.is_none() && matches!(member.state, State::Absent(_) | State::PortHeld { .. })
+        member.member_list.is_none()
+            && matches!(member.state, State::Absent(_) | State::PortHeld { .. })
     };
     if seen.alertmanager.member.as_ref().is_none_or(is_unqueried) {
-        seen.alertmanager.elsewhere = alertmanager::elsewhere(facts, config, process);
+        seen.alertmanager.off_overlay = alertmanager::query_off_overlay(facts, config, process);
     }
 
     // A sidecar sees neither systemd nor Docker.

@@ -98,7 +98,7 @@ impl Prober<'_> {
     }
 
     fn probe_silent(&self, peer: &PeerStatus) -> Tunnel {
-        Tunnel::Silent(endpoints::probe_silent(self.facts, peer, self.view.is_running(peer)))
+        Tunnel::Silent(endpoints::probe_silent(self.facts, peer, self.view.has_witness(peer)))
     }
 
     fn probe_up(&self, peer: &PeerStatus, address: Option<IpAddr>) -> Tunnel {

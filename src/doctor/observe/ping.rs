@@ -22,13 +22,13 @@ const LARGE_LEN: usize = 8 + 1405;
 
 /// The replies from one address so far.
 #[derive(Default)]
-struct Received {
+struct ReceivedReplies {
     /// The round trips of the small requests, by sequence number.
     round_trips: BTreeMap<u16, Duration>,
     has_large: bool,
 }
 
-impl Received {
+impl ReceivedReplies {
     fn is_complete(&self) -> bool {
         self.round_trips.len() == PING_COUNT && self.has_large
     }
@@ -49,7 +49,7 @@ pub(super) fn series(addresses: &[IpAddr]) -> io::Result<BTreeMap<IpAddr, Replie
     let families = parallel::map([true, false], |is_ipv4| {
         let addresses = addresses.iter().filter(|address| address.is_ipv4() == is_ipv4);
         series_in_family(
-            addresses.map(|address| (*address, Received::default())).collect(),
+            addresses.map(|address| (*address, ReceivedReplies::default())).collect(),
             is_ipv4,
         )
     });
@@ -63,17 +63,17 @@ pub(super) fn series(addresses: &[IpAddr]) -> io::Result<BTreeMap<IpAddr, Replie
 
 #[expect(clippy::disallowed_methods, reason = "this function measures time")]
 fn series_in_family(
-    mut all: BTreeMap<IpAddr, Received>,
+    mut all: BTreeMap<IpAddr, ReceivedReplies>,
     is_ipv4: bool,
-) -> io::Result<BTreeMap<IpAddr, Received>> {
+) -> io::Result<BTreeMap<IpAddr, ReceivedReplies>> {
     if all.is_empty() {
         return Ok(all);
     }
 
     let socket = Socket::open(is_ipv4)?;
-    let mut sent = Vec::new();
+    let mut sent_at = Vec::new();
     for sequence in (0..).take(PING_COUNT) {
-        sent.push(Instant::now());
+        sent_at.push(Instant::now());
         for (to, replies) in &all {
             socket.send(*to, SMALL_LEN, sequence);
             if !replies.has_large {
@@ -81,14 +81,15 @@ fn series_in_family(
             }
         }
 
-        let deadline = Instant::now() + if sent.len() == PING_COUNT { TIMEOUT } else { INTERVAL };
-        while !all.values().all(Received::is_complete)
+        let deadline =
+            Instant::now() + if sent_at.len() == PING_COUNT { TIMEOUT } else { INTERVAL };
+        while !all.values().all(ReceivedReplies::is_complete)
             && let Some(EchoReply { from, length, sequence }) = socket.receive(deadline)?
         {
-            match (all.get_mut(&from), length, sent.get(usize::from(sequence))) {
+            match (all.get_mut(&from), length, sent_at.get(usize::from(sequence))) {
                 (Some(replies), LARGE_LEN, _) => replies.has_large = true,
-                (Some(replies), SMALL_LEN, Some(sent)) => {
-                    replies.round_trips.entry(sequence).or_insert_with(|| sent.elapsed());
+                (Some(replies), SMALL_LEN, Some(sent_at)) => {
+                    replies.round_trips.entry(sequence).or_insert_with(|| sent_at.elapsed());
                 }
                 _ => {}
             }
@@ -146,11 +147,11 @@ impl Socket {
     fn receive(&self, deadline: Instant) -> io::Result<Option<EchoReply>> {
         let mut buffer = [0; 2048];
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            if time_left.is_zero() {
                 return Ok(None);
             }
-            self.socket.set_read_timeout(Some(left))?;
+            self.socket.set_read_timeout(Some(time_left))?;
             // Treat any error like the timeout: there is no reply.
             let Ok((length, from)) = self.socket.recv_from(&mut buffer) else { return Ok(None) };
             let received = buffer.get(..length).unwrap_or_default();

@@ -33,11 +33,13 @@ pub(super) fn retain_reachable_gossip(
 ) {
     // An address of another hushwire's overlay does not count as open, because that hushwire
     // protects it.
-    let protected = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
+    let protected_addresses =
+        overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
 
     listeners.retain(|listener| {
         let (ip, port) = (listener.address.ip(), listener.address.port());
-        let is_open = !ip.is_loopback() && !protected.iter().any(|(address, _)| *address == ip);
+        let is_open =
+            !ip.is_loopback() && !protected_addresses.iter().any(|(address, _)| *address == ip);
         config.gossip.ports.contains(&port) && (own_ips.contains(&ip) || is_open)
     });
 }
@@ -57,7 +59,7 @@ pub(super) fn remove_other_clusters(
     let has_udp = |address| all.iter().any(|socket| socket.address == address && !socket.is_tcp);
 
     let mut others = Vec::new();
-    let mut unknown = Vec::new();
+    let mut addresses_to_query = Vec::new();
     for listener in all.iter().filter(|listener| listener.is_tcp) {
         let address = listener.address;
         if address.port() != own.port() || address == own || address.ip().is_loopback() {
@@ -68,11 +70,11 @@ pub(super) fn remove_other_clusters(
             others.push(address);
         } else if has_udp(address) {
             // Query only a port with both TCP and UDP, so that unrelated programs get no request.
-            unknown.push(address);
+            addresses_to_query.push(address);
         }
     }
 
-    others.extend(with_other_members(&unknown, own));
+    others.extend(with_other_members(&addresses_to_query, own));
     all.retain(|listener| !others.contains(&listener.address));
 }
 
@@ -86,13 +88,13 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
     // Treat our own list as empty if the query has failed. A proxy for our member is still not
     // mistaken for another cluster: it fails in the same way, or lists our member.
-    let ours = lists.pop().and_then(Result::ok).unwrap_or_default();
+    let own_member_list = lists.pop().and_then(Result::ok).unwrap_or_default();
 
     let mut others = Vec::new();
     for (address, list) in addresses.iter().zip(lists) {
         if let Ok(list) = list
             && !list.is_empty()
-            && list.is_disjoint(&ours)
+            && list.is_disjoint(&own_member_list)
             && list.iter().all(|(member, _)| *member != own)
         {
             others.push(*address);

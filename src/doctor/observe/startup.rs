@@ -15,7 +15,7 @@ use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
 const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy"];
 /// The wrappers that exit when the Alertmanager that they have started exits.
 const WRAPPERS: [&str; 7] = ["hushwire", "sh", "bash", "dash", "sudo", "su", "runuser"];
-const CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "podman-compose"];
+const CONTAINER_CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "podman-compose"];
 
 pub(super) fn inspect(config: &Config, member: Process) -> Startup {
     let found = match member.other_container() {
@@ -65,8 +65,8 @@ fn owning_unit(container: &Details) -> Option<Settings> {
             process.command().iter().map(|word| word.to_string_lossy().into_owned()).collect();
         starts_container(&command.join(" "), process.absolute(Path::new("")).as_deref(), container)
     };
-    let attached = discover::processes().filter(is_client).find_map(system_unit);
-    if let Some(name) = attached {
+    let client_unit = discover::processes().filter(is_client).find_map(system_unit);
+    if let Some(name) = client_unit {
         return show(&[&name]).pop();
     }
 
@@ -82,7 +82,10 @@ fn owning_unit(container: &Details) -> Option<Settings> {
 fn starts_container(line: &str, directory: Option<&Path>, container: &Details) -> bool {
     let words: Vec<_> = line.split([' ', '=', '"', '\'']).collect();
     let has = |wanted: &str| words.contains(&wanted);
-    if !words.iter().any(|word| CLIENTS.contains(&word.rsplit('/').next().unwrap_or_default())) {
+    if !words
+        .iter()
+        .any(|word| CONTAINER_CLIENTS.contains(&word.rsplit('/').next().unwrap_or_default()))
+    {
         return false;
     }
 

@@ -58,7 +58,7 @@ pub(super) fn find(
             let state = if answer.listed.len() == 1 { StrayState::Alone } else { StrayState::Live };
             return Stray { address, machine: Some(machine.clone()), state };
         }
-        if member.is_some_and(|member| member.advertised == Some(address)) {
+        if member.is_some_and(|member| member.advertised_address == Some(address)) {
             let machine = config.interface.machine.clone();
             return Stray { address, machine, state: StrayState::Live };
         }
@@ -83,7 +83,7 @@ impl Survey {
         local: Option<&LocalMember>,
     ) -> Self {
         // Do not count the local member as a stray if it is alone, because it sends no gossip.
-        let listed_here = local.and_then(|local| local.listed.clone());
+        let listed_here = local.and_then(|local| local.member_list.clone());
         let listed_here = listed_here.filter(|listed| listed.len() > 1).unwrap_or_default();
         members.retain(|member| listed_here.iter().all(|(address, _)| *address != member.address));
 

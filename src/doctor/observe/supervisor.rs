@@ -26,7 +26,7 @@ pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supe
     // program that holds the port.
     let is_holder_known =
         matches!(alertmanager.member, Some(Member { state: State::PortHeld { .. }, .. }));
-    let in_use = facts.config.as_ref().filter(|_| facts.status().is_some());
+    let config_in_use = facts.config.as_ref().filter(|_| facts.status().is_some());
 
     Some(Supervisor {
         is_unprivileged: !run.is_root() && run.lacks(CapabilitySet::NET_ADMIN),
@@ -35,8 +35,10 @@ pub(super) fn inspect(facts: &Facts, alertmanager: &Alertmanager) -> Option<Supe
             && member.is_some_and(|member| member.uid() != Some(0)),
         flags: member.map(|member| member.flags()),
         is_member_alone,
-        port_holder: in_use.filter(|_| is_member_alone && !is_holder_known).and_then(port_holder),
-        first_deploy: run.is_first_deploy().then(|| run.given_flags()),
+        port_holder: config_in_use
+            .filter(|_| is_member_alone && !is_holder_known)
+            .and_then(port_holder),
+        first_deploy_flags: run.is_first_deploy().then(|| run.given_flags()),
         files: files::of_supervised(run),
         readable_keys: member.map(|member| readable_keys(member, &facts.path)).unwrap_or_default(),
     })
@@ -55,8 +57,10 @@ fn port_holder(config: &Config) -> Option<PortHolder> {
 
 fn readable_keys(member: Process, path: &Path) -> Vec<PathBuf> {
     // Another check reports an invalid file.
-    let parsed = config::load_for_all(path);
-    let (Ok(parsed), Some(ids)) = (parsed, member.credentials()) else { return Vec::new() };
+    let shared_config = config::load_for_all(path);
+    let (Ok(shared_config), Some(ids)) = (shared_config, member.credentials()) else {
+        return Vec::new();
+    };
 
     let is_readable = |key: &PathBuf| {
         // Check the file's owner and mode first, because `is_denied` works only with the privilege
@@ -66,5 +70,11 @@ fn readable_keys(member: Process, path: &Path) -> Vec<PathBuf> {
             .is_ok_and(|file| Some(file.uid()) == member.uid() || file.mode() & 0o044 != 0);
         may_be_readable && !ids.is_denied(key)
     };
-    parsed.key_files.all.iter().map(|file| path.with_file_name(file)).filter(is_readable).collect()
+    shared_config
+        .key_files
+        .all
+        .iter()
+        .map(|file| path.with_file_name(file))
+        .filter(is_readable)
+        .collect()
 }

@@ -21,8 +21,8 @@ pub(super) fn inspect(facts: &Facts, view: &ClusterView, probes: &[PeerProbe]) -
 
     // Parse the file for all machines, because this machine's configuration lacks its own
     // endpoints. Another check reports errors in the file.
-    let shared = config::load_for_all(&config.path);
-    let machines = shared.map(|shared| shared.peers).unwrap_or_default();
+    let shared_config = config::load_for_all(&config.path);
+    let machines = shared_config.map(|shared_config| shared_config.peers).unwrap_or_default();
 
     let mut underlay = Underlay::default();
     for (machine, endpoints) in machines.iter().zip(parallel::map(&machines, resolve)) {

@@ -3,7 +3,7 @@
 //! `no` needs evidence of a member that gossips outside the overlay without TLS or a proxy. `yes`
 //! needs evidence that this member, and each member that it lists, gossips only on the overlay.
 
-use super::Local;
+use super::LocalMember;
 use crate::config::Peer;
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member, Stray, StrayState, StrictRule};
@@ -25,7 +25,7 @@ pub(super) fn answer(
     facts: &Facts,
     config: &Config,
     seen: &Observations,
-    local: &Result<Local<'_>, &str>,
+    local: &Result<LocalMember<'_>, &str>,
 ) -> String {
     match verify(facts, config, seen, local) {
         Err(No(reason)) => format!("no; {reason}"),
@@ -49,7 +49,7 @@ fn verify(
     facts: &Facts,
     config: &Config,
     seen: &Observations,
-    local: &Result<Local<'_>, &str>,
+    local: &Result<LocalMember<'_>, &str>,
 ) -> Result<(), Objection> {
     let alertmanager = &seen.alertmanager;
     if let Ok(local) = local {
@@ -66,7 +66,7 @@ fn verify(
     let member = alertmanager.member.as_ref().filter(|member| member.listening().is_some());
     let member = member
         .ok_or_else(|| unknown("Alertmanager does not listen on this machine's overlay address"))?;
-    local.listed.map_err(unknown)?;
+    local.member_list.map_err(unknown)?;
 
     check_listed_peers(config, daemon, &seen.tunnels.peers, local)?;
     check_no_other_path(config, member)
@@ -75,7 +75,7 @@ fn verify(
 fn check_own_port(
     config: &Config,
     alertmanager: &Alertmanager,
-    local: &Local<'_>,
+    local: &LocalMember<'_>,
 ) -> Result<(), Objection> {
     let Some(address) = local.address.filter(|address| !config.is_in_overlay(address.ip())) else {
         return Ok(());
@@ -88,7 +88,7 @@ fn check_own_port(
         unknown("Alertmanager gossips over TLS, outside the overlay")
     } else if is_proxied {
         unknown("Alertmanager gossips through a proxy, outside the overlay")
-    } else if local.listed.is_err() && !alertmanager.strays.iter().any(is_plaintext) {
+    } else if local.member_list.is_err() && !alertmanager.strays.iter().any(is_plaintext) {
         // Without the member list, a proxy cannot be ruled out.
         Unknown(format!(
             "Alertmanager listens outside the overlay, on {address}, and its member list cannot be read"
@@ -156,16 +156,16 @@ fn check_listed_peers(
     config: &Config,
     daemon: &Daemon,
     probes: &[PeerProbe],
-    local: &Local<'_>,
+    local: &LocalMember<'_>,
 ) -> Result<(), Objection> {
-    let mut listed = Vec::new();
+    let mut listed_machines = Vec::new();
     for address in
         local.addresses().filter(|address| !config.own_addresses().contains(&address.ip()))
     {
         let has_address =
             |peer: &&Peer| peer.allowed_ips.iter().any(|prefix| prefix.contains(&address.ip()));
         let peer = config.peers.iter().find(has_address);
-        listed.push(
+        listed_machines.push(
             peer.ok_or_else(|| {
                 Unknown(format!("Alertmanager lists {address}, which is not in the file"))
             })?
@@ -174,12 +174,14 @@ fn check_listed_peers(
     }
 
     let outside = daemon.cluster.as_ref().and_then(|cluster| cluster.outside.as_ref());
-    if let Some(name) = outside.into_iter().flatten().max_by_key(|name| listed.contains(name)) {
+    if let Some(name) =
+        outside.into_iter().flatten().max_by_key(|name| listed_machines.contains(name))
+    {
         let reason = format!("{name} has a gossip port open outside the overlay");
-        return Err(if listed.contains(name) { No(reason) } else { Unknown(reason) });
+        return Err(if listed_machines.contains(name) { No(reason) } else { Unknown(reason) });
     }
 
-    for name in &listed {
+    for name in &listed_machines {
         let mut machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
         let report = machines
             .find(|machine| machine.label() == *name)
@@ -210,15 +212,16 @@ fn check_listed_peers(
             Some(_) => {}
         }
     }
-    check_full_mesh(daemon, &listed)
+    check_full_mesh(daemon, &listed_machines)
 }
 
 /// Requires the file on each listed member's machine to include all other listed machines. Gossip
 /// for an address that is not in the file leaves by the default route.
-fn check_full_mesh(daemon: &Daemon, listed: &[String]) -> Result<(), Objection> {
+fn check_full_mesh(daemon: &Daemon, listed_machines: &[String]) -> Result<(), Objection> {
     let machines = daemon.cluster.iter().flat_map(|cluster| &cluster.machines);
-    let members: Vec<_> =
-        machines.filter(|machine| listed.iter().any(|name| name == machine.label())).collect();
+    let members: Vec<_> = machines
+        .filter(|machine| listed_machines.iter().any(|name| name == machine.label()))
+        .collect();
     for member in &members {
         let is_lacking =
             |peer: &&&Machine| peer.public_key != member.public_key && member.lacks(peer);
@@ -240,7 +243,7 @@ fn check_no_other_path(config: &Config, member: &Member) -> Result<(), Objection
         return Err(Unknown(format!("Alertmanager advertises {address}")));
     }
     if let Some(port) =
-        member.open_ports.iter().find(|port| port.address.port() == member.own.port())
+        member.open_ports.iter().find(|port| port.address.port() == member.expected_address.port())
     {
         let program = port.program.as_deref().unwrap_or("a program");
         return Err(Unknown(format!(
@@ -259,7 +262,7 @@ fn unknown(reason: &str) -> Objection {
 mod tests {
     use super::super::super::scene::{Change, Scene, address, after, flags, listed};
     use super::*;
-    use crate::doctor::facts::alertmanager::{Elsewhere, State};
+    use crate::doctor::facts::alertmanager::{OffOverlayMember, State};
     use crate::overlay::Users;
 
     #[track_caller]
@@ -271,13 +274,16 @@ mod tests {
     /// Leaves the member on all addresses, in a cluster with these members.
     fn unmigrated(scene: &mut Scene, members: &[&str]) {
         scene.move_member_to(Some("[::]:9094"));
-        scene.member().listed = listed(members);
+        scene.member().member_list = listed(members);
     }
 
     fn stop_beside(scene: &mut Scene, at: &str) {
         scene.stop();
-        scene.seen.alertmanager.elsewhere =
-            Some(Elsewhere { address: Some(address(at)), has_tls: false, listed: listed(&[at]) });
+        scene.seen.alertmanager.off_overlay = Some(OffOverlayMember {
+            address: Some(address(at)),
+            has_tls: false,
+            member_list: listed(&[at]),
+        });
     }
 
     #[test]
@@ -338,13 +344,13 @@ mod tests {
     #[test]
     fn missing_evidence_is_unknown() {
         let cases: &[(Change, &str)] = &[
-            (|scene| scene.member().listed = None, "member list cannot be read"),
+            (|scene| scene.member().member_list = None, "member list cannot be read"),
             (|scene| scene.member().state = State::Hung, "does not respond"),
             (|scene| scene.move_member_to(None), "no Alertmanager is on the overlay"),
             (|scene| scene.seen.host.table = Table::Denied, "lacks the privileges"),
             (|scene| scene.add_stray("192.0.2.2:9094", StrayState::Gone), "does not answer"),
             (
-                |scene| scene.member().listed = listed(&["10.99.0.1:9094", "10.99.0.9:9094"]),
+                |scene| scene.member().member_list = listed(&["10.99.0.1:9094", "10.99.0.9:9094"]),
                 "not in the file",
             ),
             (Scene::cut_tunnel, "machine2 does not answer"),
@@ -383,7 +389,7 @@ mod tests {
         assert_answer(
             |scene| {
                 scene.cut_tunnel();
-                scene.member().listed = listed(&["10.99.0.1:9094"]);
+                scene.member().member_list = listed(&["10.99.0.1:9094"]);
             },
             "yes",
         );

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::Local;
+use super::LocalMember;
 use crate::config::Peer;
 use crate::config::model::Config;
 use crate::doctor::facts::cluster_view::ClusterView;
@@ -14,10 +14,10 @@ pub(super) fn answer(
     facts: &Facts,
     config: &Config,
     seen: &Observations,
-    local: &Result<Local<'_>, &str>,
+    local: &Result<LocalMember<'_>, &str>,
 ) -> String {
     let listed =
-        local.as_ref().map_err(|reason| *reason).and_then(|local| Ok((local, local.listed?)));
+        local.as_ref().map_err(|reason| *reason).and_then(|local| Ok((local, local.member_list?)));
     let (local, listed) = match listed {
         Ok(both) => both,
         Err(reason) => return format!("unknown; {reason}"),
@@ -44,7 +44,7 @@ pub(super) fn answer(
 fn missing_members_problem(
     config: &Config,
     seen: &Observations,
-    local: &Local<'_>,
+    local: &LocalMember<'_>,
     count: usize,
 ) -> Option<String> {
     let is_at = |peer: &Peer, address: SocketAddr| {
@@ -63,15 +63,15 @@ fn missing_members_problem(
 
     // One of the unmatched entries is the local member. The rest may be any of the unlisted peers.
     let is_on_overlay = local.addresses().all(|address| config.is_in_overlay(address.ip()));
-    let unidentified = if is_on_overlay { 0 } else { count.saturating_sub(found.len() + 1) };
-    let number = unlisted.len().saturating_sub(unidentified);
-    let verb = if number == 1 { "is" } else { "are" };
-    match (number, unidentified) {
+    let unidentified_count = if is_on_overlay { 0 } else { count.saturating_sub(found.len() + 1) };
+    let missing_count = unlisted.len().saturating_sub(unidentified_count);
+    let verb = if missing_count == 1 { "is" } else { "are" };
+    match (missing_count, unidentified_count) {
         (0, _) => None,
         (_, 0) => {
             Some(format!("{} {verb} missing", text::list(unlisted.iter().map(|peer| peer.label()))))
         }
-        _ => Some(format!("{number} {verb} missing")),
+        _ => Some(format!("{missing_count} {verb} missing")),
     }
 }
 
@@ -80,7 +80,7 @@ fn gossip_problem(
     facts: &Facts,
     config: &Config,
     seen: &Observations,
-    local: &Local<'_>,
+    local: &LocalMember<'_>,
 ) -> Option<String> {
     let is_listed = |ip| local.addresses().any(|address| address.ip() == ip);
     let Ok(daemon) = &facts.daemon else {
@@ -111,11 +111,11 @@ fn gossip_problem(
 #[cfg(test)]
 mod tests {
     use super::super::super::scene::{Scene, address, after, listed};
-    use crate::doctor::facts::alertmanager::{Elsewhere, StrayState, StrictRule};
+    use crate::doctor::facts::alertmanager::{OffOverlayMember, StrayState, StrictRule};
 
     fn listing(addresses: &[&str], change: impl FnOnce(&mut Scene)) -> String {
         let findings = after(|scene| {
-            scene.member().listed = listed(addresses);
+            scene.member().member_list = listed(addresses);
             change(scene);
         });
         findings.summary.members
@@ -169,10 +169,10 @@ mod tests {
 
         let stopped = |scene: &mut Scene| {
             scene.stop();
-            scene.seen.alertmanager.elsewhere = Some(Elsewhere {
+            scene.seen.alertmanager.off_overlay = Some(OffOverlayMember {
                 address: Some(address(BOTH[0])),
                 has_tls: false,
-                listed: listed(&BOTH),
+                member_list: listed(&BOTH),
             });
         };
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn unreadable_list_is_unknown() {
         assert!(
-            listing(&BOTH, |scene| scene.member().listed = None)
+            listing(&BOTH, |scene| scene.member().member_list = None)
                 .starts_with("unknown; Alertmanager's member list")
         );
         assert!(listing(&BOTH, Scene::stop).starts_with("unknown; hushwire is not running"));

@@ -28,7 +28,7 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
     };
 
     let local = match config.interface.has_alertmanager {
-        true => Local::find(facts, seen),
+        true => LocalMember::find(facts, seen),
         false => Err("this machine has no Alertmanager"),
     };
     Summary {
@@ -42,35 +42,39 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
 }
 
 /// This machine's Alertmanager, on the overlay or not.
-struct Local<'a> {
+struct LocalMember<'a> {
     /// The address of its gossip port; `None` if the port is closed.
     address: Option<SocketAddr>,
     has_tls: bool,
-    listed: Result<&'a Alive, &'static str>,
+    member_list: Result<&'a Alive, &'static str>,
 }
 
-impl<'a> Local<'a> {
+impl<'a> LocalMember<'a> {
     /// Finds the local Alertmanager, or returns the reason why it was not found.
     fn find(facts: &Facts, seen: &'a Observations) -> Result<Self, &'static str> {
-        let Alertmanager { member, elsewhere, netns_error, .. } = &seen.alertmanager;
+        let Alertmanager { member, off_overlay, netns_error, .. } = &seen.alertmanager;
         let unreadable = "Alertmanager's member list cannot be read";
-        match (elsewhere, member) {
+        match (off_overlay, member) {
             (Some(found), _) => Ok(Self {
                 address: found.address,
                 has_tls: found.has_tls,
-                listed: found.listed.as_ref().ok_or(unreadable),
+                member_list: found.member_list.as_ref().ok_or(unreadable),
             }),
             (None, Some(member)) if matches!(member.state, State::Hung) => {
                 Err("Alertmanager does not respond")
             }
-            (None, Some(member)) if member.bound.is_some() || member.listed.is_some() => Ok(Self {
-                address: member
-                    .bound
-                    .or_else(|| member.flags.as_ref()?.listen_address())
-                    .or(member.advertised),
-                has_tls: member.has_tls(),
-                listed: member.listed.as_ref().ok_or(unreadable),
-            }),
+            (None, Some(member))
+                if member.bound_address.is_some() || member.member_list.is_some() =>
+            {
+                Ok(Self {
+                    address: member
+                        .bound_address
+                        .or_else(|| member.flags.as_ref()?.listen_address())
+                        .or(member.advertised_address),
+                    has_tls: member.has_tls(),
+                    member_list: member.member_list.as_ref().ok_or(unreadable),
+                })
+            }
             _ => Err(netns_error.unwrap_or(match facts.status() {
                 _ if seen.host.is_unprivileged => "run this as root",
                 None => "hushwire is not running, and no Alertmanager was found",
@@ -80,6 +84,6 @@ impl<'a> Local<'a> {
     }
 
     fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.listed.into_iter().flatten().map(|(address, _)| *address)
+        self.member_list.into_iter().flatten().map(|(address, _)| *address)
     }
 }

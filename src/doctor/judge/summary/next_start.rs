@@ -12,11 +12,11 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
     if seen.containers.member().is_some_and(|member| member.details.state.restarting) {
         risks.push("its container exits at each start".to_owned());
     }
-    let mut unknown = Vec::new();
+    let mut unknown_items = Vec::new();
     match restart(&seen.startup) {
-        Restart::Known => {}
+        Restart::NothingToAdd => {}
         Restart::Risky(risk) => risks.push(risk),
-        Restart::Unknown => unknown.push("its restart policy"),
+        Restart::Unknown => unknown_items.push("its restart policy"),
     }
 
     let listening = seen.alertmanager.member.as_ref().and_then(Member::listening);
@@ -27,24 +27,24 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
     if files.is_some_and(|files| files.is_storage_hung) {
         risks.push("its storage does not respond".to_owned());
     } else if !files.is_some_and(is_storage_checked) {
-        unknown.push("its storage");
+        unknown_items.push("its storage");
     } else if has_unchecked_volumes(facts, seen) {
-        unknown.push("whether its storage persists");
+        unknown_items.push("whether its storage persists");
     }
 
     let has_metrics = listening
         .is_some_and(|listening| listening.api.as_ref().is_ok_and(|api| api.metrics.is_ok()));
-    let may_differ =
+    let may_load_other_config =
         |files: &Files| files.replaced_configuration.is_some() || files.is_configuration_hung;
-    if !has_metrics || files.is_some_and(may_differ) {
-        unknown.push("whether its configuration loads");
+    if !has_metrics || files.is_some_and(may_load_other_config) {
+        unknown_items.push("whether its configuration loads");
     }
 
-    match (risks.join("; "), text::list(&unknown)) {
-        (risks, _) if risks.is_empty() && unknown.is_empty() => "no risk found".to_owned(),
-        (risks, _) if unknown.is_empty() => risks,
-        (risks, unknown) if risks.is_empty() => format!("unknown: {unknown}"),
-        (risks, unknown) => format!("{risks}; unknown: {unknown}"),
+    match (risks.join("; "), text::list(&unknown_items)) {
+        (risks, _) if risks.is_empty() && unknown_items.is_empty() => "no risk found".to_owned(),
+        (risks, _) if unknown_items.is_empty() => risks,
+        (risks, unknown_items) if risks.is_empty() => format!("unknown: {unknown_items}"),
+        (risks, unknown_items) => format!("{risks}; unknown: {unknown_items}"),
     }
 }
 
@@ -62,7 +62,7 @@ fn risks(checks: &[Check]) -> Vec<String> {
 
 enum Restart {
     /// Something restarts Alertmanager, or another check already reports that nothing does.
-    Known,
+    NothingToAdd,
     /// Its unit does not restart Alertmanager after a crash. That may be intended, so only the
     /// summary reports it.
     Risky(String),
@@ -79,7 +79,7 @@ fn restart(startup: &Startup) -> Restart {
 
 fn restart_by_unit(unit: &Unit) -> Restart {
     match unit.restarts {
-        Some(true) => Restart::Known,
+        Some(true) => Restart::NothingToAdd,
         Some(false) => Restart::Risky(format!("{} does not restart it after a crash", unit.name)),
         None => Restart::Unknown,
     }
@@ -88,16 +88,16 @@ fn restart_by_unit(unit: &Unit) -> Restart {
 fn restart_of_container(container: &OwnedContainer) -> Restart {
     let details = &container.details;
     match &container.unit {
-        Some(_) if container.restarts() => Restart::Known,
+        Some(_) if container.restarts() => Restart::NothingToAdd,
         Some(unit) if unit.restarts == Some(false) && details.has_restart_policy() => {
-            Restart::Known
+            Restart::NothingToAdd
         }
         Some(unit) => restart_by_unit(unit),
-        None if details.is_orchestrated() => Restart::Known,
+        None if details.is_orchestrated() => Restart::NothingToAdd,
         // podman applies a restart policy at boot only through an optional systemd unit.
         None if container.is_podman => Restart::Unknown,
-        None if details.service().is_some() => Restart::Known,
-        None if container.restarts() && container.starts_at_boot() => Restart::Known,
+        None if details.service().is_some() => Restart::NothingToAdd,
+        None if container.restarts() && container.starts_at_boot() => Restart::NothingToAdd,
         None => Restart::Unknown,
     }
 }
