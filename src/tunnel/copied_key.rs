@@ -20,9 +20,9 @@ const UNKNOWN_SESSION_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct CopyDetector {
     /// True if the peer has sent transport data since we last discarded all sessions.
-    has_used_any: bool,
+    has_used_any_session: bool,
     /// True if the peer has used the newest session since it last went back to an older one.
-    has_used_newest: bool,
+    has_used_newest_session: bool,
     /// When the peer first went back to an older session after the last handshake.
     reverted_at: Option<Instant>,
     last_evidence: Option<Instant>,
@@ -31,14 +31,14 @@ pub(super) struct CopyDetector {
 impl CopyDetector {
     /// Records a completed handshake.
     pub(super) fn session_established(&mut self) {
-        self.has_used_newest = false;
+        self.has_used_newest_session = false;
         self.reverted_at = None;
     }
 
     /// Records transport data in the newest session.
     pub(super) fn newest_session_used(&mut self) {
-        self.has_used_any = true;
-        self.has_used_newest = true;
+        self.has_used_any_session = true;
+        self.has_used_newest_session = true;
     }
 
     /// Records transport data in an older session, from another address than the last datagram.
@@ -47,12 +47,13 @@ impl CopyDetector {
     /// alternating between two sessions. A single machine can go back once: if both ends have
     /// initiated at the same time, they may disagree on which session is newer.
     ///
-    /// Once a copy `is_reported`, every alternation counts, so that the report does not flap.
-    pub(super) fn older_session_used(&mut self, now: Instant, is_reported: bool) -> bool {
-        if !std::mem::take(&mut self.has_used_newest) {
+    /// If a copy is already reported (`is_copy_reported`), every alternation counts, so that the
+    /// report does not flap.
+    pub(super) fn older_session_used(&mut self, now: Instant, is_copy_reported: bool) -> bool {
+        if !std::mem::take(&mut self.has_used_newest_session) {
             return false;
         }
-        if is_reported {
+        if is_copy_reported {
             return true;
         }
         let reverted_at = *self.reverted_at.get_or_insert(now);
@@ -67,7 +68,7 @@ impl CopyDetector {
     /// Returns true if that is evidence that our key was copied. Until the peer has used one of our
     /// sessions, it may simply be sending in the session from before our reload or restart.
     pub(super) fn unknown_session_used(&mut self, now: Instant) -> bool {
-        if !self.has_used_any {
+        if !self.has_used_any_session {
             return false;
         }
         self.record_evidence(now, UNKNOWN_SESSION_INTERVAL)

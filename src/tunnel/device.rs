@@ -25,7 +25,7 @@ use super::outbox::{Envelope, Outbox};
 use super::path::{Candidate, Failing, Origin};
 use super::peer::{Context, Peer};
 use super::peer_table::PeerTable;
-use super::probe::{GossipPort, Probes, Step};
+use super::probe::{GossipPort, Probes, TcpHandshakeStep};
 use super::query::{self, Incoming, Outgoing, Queries};
 use super::resend::{Gossip, PendingGossip};
 use super::resets;
@@ -70,21 +70,21 @@ pub struct Device {
     rng: fastrand::Rng,
 
     /// The earliest time at which a timer of a peer may fire.
-    due: Option<Instant>,
+    next_peer_timeout: Option<Instant>,
     datagrams: Outbox,
     packets: Joiner,
     events: VecDeque<Event>,
     drops: Drops,
     /// Buffer for the next packet to seal.
-    segment: Vec<u8>,
+    segment_buffer: Vec<u8>,
 }
 
 /// The role of a packet from the TUN in Alertmanager's cluster.
-struct Role {
+struct GossipRole {
     /// True for a gossip datagram, which is kept for a resend.
     is_gossip: bool,
     /// Set if the packet is part of a TCP handshake between two members.
-    step: Option<Step>,
+    step: Option<TcpHandshakeStep>,
 }
 
 impl Device {
@@ -108,13 +108,13 @@ impl Device {
             queries: Queries::default(),
             probes: Probes::default(),
             rng: fastrand::Rng::with_seed(seed),
-            due: None,
+            next_peer_timeout: None,
             datagrams: Outbox::default(),
             packets: Joiner::default(),
             events: VecDeque::new(),
             drops: Drops::default(),
             // The largest packet has 64 KiB.
-            segment: vec![0; (1 << 16) + PADDING],
+            segment_buffer: vec![0; (1 << 16) + PADDING],
         }
     }
 
@@ -152,7 +152,8 @@ impl Device {
             self.drops.count(DropReason::RoutingLoop);
             return;
         }
-        let Some(Role { is_gossip, step }) = self.watch_gossip(now, id, offload, headers, packet)
+        let Some(GossipRole { is_gossip, step }) =
+            self.watch_gossip(now, id, offload, headers, packet)
         else {
             return;
         };
@@ -160,7 +161,7 @@ impl Device {
             self.drops.count(DropReason::MalformedPacket);
             return;
         };
-        let mut segment = std::mem::take(&mut self.segment);
+        let mut segment = std::mem::take(&mut self.segment_buffer);
         let must_mark = must_slow_down && headers.ecn != Ecn::NotCapable;
         if must_slow_down && !must_mark {
             segments.next(&mut segment);
@@ -185,7 +186,7 @@ impl Device {
                 peer.send(cx, packet, is_gossip);
             }
         });
-        self.segment = segment;
+        self.segment_buffer = segment;
     }
 
     /// Returns true if the packet is one of our own datagrams, which the routing table has sent
@@ -278,12 +279,12 @@ impl Device {
         let mut queries = Vec::new();
         self.with_peer(now, id, |peer, cx| {
             // The source of the last packet that was accepted.
-            let mut accepted = None;
+            let mut accepted_source = None;
             let mut next = Some(first);
             while let Some(data) = next {
                 next = rest.next_if(is_same_session);
-                let result = peer.with_receiver(receiver, |peer| {
-                    peer.receive_data(cx, from, data, accepted.is_some())
+                let result = peer.with_key_for_index(receiver, |peer| {
+                    peer.receive_data(cx, from, data, accepted_source.is_some())
                 });
                 let packet = match result {
                     Ok(Opened::Packet(length)) => cx.packets.reserve(length),
@@ -299,21 +300,23 @@ impl Device {
                     continue;
                 };
                 // Cryptokey routing: the source must belong to the peer.
-                if accepted != Some(headers.source)
+                if accepted_source != Some(headers.source)
                     && cx.allowed_ips.route(headers.source) != Some(id)
                 {
                     peer.refuse_source(now, &headers);
                     continue;
                 }
-                accepted = Some(headers.source);
+                accepted_source = Some(headers.source);
                 let mark = headers.ecn.after_tunnel(ecn);
                 if mark != headers.ecn {
                     mark.write(packet);
                 }
-                peer.delivered(headers.ecn, ecn);
-                if let Some(step) = gossip_port.and_then(|port| Step::of(&headers, packet, port)) {
+                peer.count_delivered(headers.ecn, ecn);
+                if let Some(step) =
+                    gossip_port.and_then(|port| TcpHandshakeStep::of(&headers, packet, port))
+                {
                     cx.probes.step_received(now, id, step);
-                    if !matches!(step, Step::Syn(_)) {
+                    if !matches!(step, TcpHandshakeStep::Syn(_)) {
                         peer.resets_mut().responded(now, Segment::of(&headers, packet));
                     }
                 }
@@ -339,7 +342,7 @@ impl Device {
         from: Endpoint,
         initiation: &[u8],
     ) -> Result<Option<PublicKey>, DropReason> {
-        self.admit(now, from, initiation)?;
+        self.admit_handshake(now, from, initiation)?;
         let identity = self.identity.as_ref().ok_or(DropReason::UnknownPeer)?;
         let key = identity.initiator(initiation)?;
         let Some(id) = self.peers.id_of(&key) else {
@@ -368,10 +371,10 @@ impl Device {
         receiver: u32,
     ) -> Result<(), DropReason> {
         let id = self.peers.id_of_receiver(receiver)?;
-        self.admit(now, from, response)?;
+        self.admit_handshake(now, from, response)?;
         self.with_peer(now, id, |peer, cx| {
             let result =
-                peer.with_receiver(receiver, |peer| peer.receive_response(cx, from, response));
+                peer.with_key_for_index(receiver, |peer| peer.receive_response(cx, from, response));
             if let Err(reason) = result {
                 count_drop(peer, reason);
             }
@@ -387,7 +390,7 @@ impl Device {
         receiver: u32,
     ) -> Result<(), DropReason> {
         self.with_peer(now, self.peers.id_of_receiver(receiver)?, |peer, _| {
-            let result = peer.with_receiver(receiver, |peer| peer.receive_cookie_reply(reply));
+            let result = peer.with_key_for_index(receiver, |peer| peer.receive_cookie_reply(reply));
             if let Err(reason) = result {
                 count_drop(peer, reason);
             }
@@ -396,7 +399,12 @@ impl Device {
     }
 
     /// Checks mac1 and, under load, the cookie of a handshake message.
-    fn admit(&mut self, now: Instant, from: Endpoint, message: &[u8]) -> Result<(), DropReason> {
+    fn admit_handshake(
+        &mut self,
+        now: Instant,
+        from: Endpoint,
+        message: &[u8],
+    ) -> Result<(), DropReason> {
         let identity = self.identity.as_ref().ok_or(DropReason::InvalidMac)?;
         identity.check_mac1(message)?;
         let source = from.address.ip();
@@ -465,7 +473,7 @@ impl Device {
                 let was_active = self.peers.get(id).is_some_and(|peer| peer.is_active(now));
                 self.renew_sessions(now, id);
                 if was_active {
-                    self.start(now, id);
+                    self.start_handshake(now, id);
                 }
             }
         }
@@ -473,9 +481,9 @@ impl Device {
 
     /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Instant) {
-        if self.due.is_some_and(|due| due <= now) {
+        if self.next_peer_timeout.is_some_and(|due| due <= now) {
             self.reset_connections(now);
-            self.due = None;
+            self.next_peer_timeout = None;
             self.with_each_peer(now, Peer::handle_timeout);
         }
         if self.member.deadline().is_some_and(|deadline| deadline <= now) {
@@ -489,14 +497,15 @@ impl Device {
 
     /// Returns the time of the next [`Device::handle_timeout`].
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.due.into_iter().chain(self.member.deadline()).min()
+        self.next_peer_timeout.into_iter().chain(self.member.deadline()).min()
     }
 
     /// Recomputes [`Device::next_timeout`] from the timers of all peers.
     ///
     /// Otherwise, the timeout may belong to a canceled timer, and cause a needless wakeup.
     pub(crate) fn refresh_timeout(&mut self, now: Instant) {
-        self.due = self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
+        self.next_peer_timeout =
+            self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
     }
 
     // Output, and failures to send it.
@@ -573,7 +582,7 @@ impl Device {
         }
         for id in self.peers.ids() {
             self.renew_sessions(now, id);
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -611,7 +620,7 @@ impl Device {
         self.listen_port = port;
         for id in self.peers.ids() {
             self.with_peer(now, id, |peer, _| peer.sockets_changed(now, port.is_some()));
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -627,7 +636,7 @@ impl Device {
         let must_renew = peer.set_preshared_key(preshared_key);
         if must_renew {
             self.renew_sessions(now, id);
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -637,7 +646,7 @@ impl Device {
             && self.peers.add_key(id, key)
         {
             self.renew_sessions(now, id);
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -651,7 +660,7 @@ impl Device {
         {
             peer.set_second_preshared_key(key);
             self.renew_sessions(now, id);
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -693,7 +702,7 @@ impl Device {
     pub fn set_candidates(&mut self, now: Instant, key: &PublicKey, candidates: Vec<Candidate>) {
         if let Some(id) = self.peers.id_of(key) {
             self.with_peer(now, id, |peer, _| peer.path_mut().set_candidates(candidates));
-            self.start(now, id);
+            self.start_handshake(now, id);
         }
     }
 
@@ -759,7 +768,7 @@ impl Device {
     /// Starts a handshake with a peer on a connection that this host has dialed.
     pub fn stream_dialed(&mut self, now: Instant, key: &PublicKey, connection: Endpoint) {
         if let Some(id) = self.peers.id_of(key) {
-            self.with_peer(now, id, |peer, cx| peer.start_on(cx, connection));
+            self.with_peer(now, id, |peer, cx| peer.start_on_connection(cx, connection));
         }
     }
 
@@ -810,7 +819,7 @@ impl Device {
 
     /// Handles a closed TCP connection.
     pub fn close_stream(&mut self, stream: Stream) {
-        while let Some(peer) = self.owner_of(stream).and_then(|id| self.peers.get_mut(id)) {
+        while let Some(peer) = self.stream_owner(stream).and_then(|id| self.peers.get_mut(id)) {
             peer.connection_closed();
         }
     }
@@ -820,13 +829,13 @@ impl Device {
     /// Reports are not authenticated. An attacker who can inject one into the connection is on the
     /// path, and could drop all datagrams anyway.
     fn receive_report(&mut self, now: Instant, stream: Stream, receives_udp: bool) {
-        if let Some(id) = self.owner_of(stream) {
+        if let Some(id) = self.stream_owner(stream) {
             self.with_peer(now, id, |peer, cx| peer.receive_report(cx, receives_udp));
         }
     }
 
-    fn owner_of(&self, stream: Stream) -> Option<PeerId> {
-        self.peers.iter().find(|(_, peer)| peer.path().owns(stream)).map(|(id, _)| id)
+    fn stream_owner(&self, stream: Stream) -> Option<PeerId> {
+        self.peers.iter().find(|(_, peer)| peer.path().owns_stream(stream)).map(|(id, _)| id)
     }
 
     // Queries between peers.
@@ -901,10 +910,10 @@ impl Device {
         offload: &VnetHeader,
         headers: &Headers,
         packet: &[u8],
-    ) -> Option<Role> {
+    ) -> Option<GossipRole> {
         let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
         let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
-        let step = self.gossip_port().and_then(|port| Step::of(headers, packet, port));
+        let step = self.gossip_port().and_then(|port| TcpHandshakeStep::of(headers, packet, port));
         if is_gossip && self.probes.intercept_egress(id, headers) {
             return None;
         }
@@ -912,7 +921,7 @@ impl Device {
             return None;
         }
         let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
-        self.has_dialed |= matches!(step, Some(Step::Syn(_)));
+        self.has_dialed |= matches!(step, Some(TcpHandshakeStep::Syn(_)));
         if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
             self.member.datagram_sent(now, headers.payload(packet));
             self.probes.gossip_sent(id);
@@ -922,9 +931,11 @@ impl Device {
         {
             match self.member.segment_sent(now, port, offload, headers, packet) {
                 SegmentVerdict::Pass => {}
-                SegmentVerdict::State => self.state_sent(id, (headers.destination, port).into()),
+                SegmentVerdict::BeginsState => {
+                    self.state_exchange_started(id, (headers.destination, port).into())
+                }
                 SegmentVerdict::Held => return None,
-                SegmentVerdict::Replaced => {
+                SegmentVerdict::HeldForLeave => {
                     self.send_leaves(now);
                     return None;
                 }
@@ -933,23 +944,23 @@ impl Device {
                 self.track_connection(now, id, headers, packet);
             }
         }
-        Some(Role { is_gossip, step })
+        Some(GossipRole { is_gossip, step })
     }
 
     /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
     ///
     /// Other handshakes can fail without any firewall or outage: the peer silently drops packets
     /// from other sources, and a host in a subnet behind the peer may be switched off.
-    fn is_between_members(&self, id: PeerId, source: IpAddr, step: Step) -> bool {
+    fn is_between_members(&self, id: PeerId, source: IpAddr, step: TcpHandshakeStep) -> bool {
         let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
         (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
-            && !matches!(step, Step::Syn(address) if !is_peer(address))
+            && !matches!(step, TcpHandshakeStep::Syn(address) if !is_peer(address))
     }
 
     /// Tracks a TCP segment to a peer's gossip port, so that a stuck connection attempt can be
     /// aborted.
     fn track_connection(&mut self, now: Instant, id: PeerId, headers: &Headers, packet: &[u8]) {
-        if self.is_between_members(id, headers.source, Step::Syn(headers.destination))
+        if self.is_between_members(id, headers.source, TcpHandshakeStep::Syn(headers.destination))
             && let Some(segment) = Segment::of(headers, packet)
             && let Some(peer) = self.peers.get_mut(id)
         {
@@ -978,7 +989,7 @@ impl Device {
     ///
     /// The full state supersedes acknowledged gossip, which therefore need not be resent.
     #[cold]
-    fn state_sent(&mut self, id: PeerId, member: SocketAddr) {
+    fn state_exchange_started(&mut self, id: PeerId, member: SocketAddr) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.resend_mut().forget_sent(member);
         }
@@ -1194,7 +1205,7 @@ impl Device {
     }
 
     /// Starts a handshake with a peer that has no session, if the device has sockets.
-    fn start(&mut self, now: Instant, id: PeerId) {
+    fn start_handshake(&mut self, now: Instant, id: PeerId) {
         if self.listen_port.is_some() {
             self.with_peer(now, id, Peer::start);
         }
@@ -1231,7 +1242,8 @@ impl Device {
             rng: &mut self.rng,
         };
         run(peer, &mut cx);
-        self.due = self.due.into_iter().chain(peer.next_timeout(now)).min();
+        self.next_peer_timeout =
+            self.next_peer_timeout.into_iter().chain(peer.next_timeout(now)).min();
     }
 }
 

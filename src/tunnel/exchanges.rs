@@ -25,27 +25,34 @@ pub(super) type Connection = (u16, SocketAddr);
 #[derive(Debug, Default)]
 pub(super) struct Exchanges {
     /// The connection and the start time of the exchange in progress.
-    open: Option<(Connection, Instant)>,
+    in_progress: Option<(Connection, Instant)>,
     /// When the last exchange ended. `None` if we did not see that, as when the peer resets the
     /// connection.
-    end: Option<Instant>,
+    last_end: Option<Instant>,
     last_short_pause: Option<Instant>,
 }
 
 impl Exchanges {
-    /// Handles the first data of an exchange. `dialed` is the time of the connection's SYN.
-    pub(super) fn begun(&mut self, now: Instant, connection: Connection, dialed: Instant) {
-        if self.end.is_some_and(|end| dialed <= end + MAX_PAUSE) {
+    /// Handles the first data of an exchange. `dialed_at` is the time of the connection's SYN.
+    pub(super) fn exchange_started(
+        &mut self,
+        now: Instant,
+        connection: Connection,
+        dialed_at: Instant,
+    ) {
+        if self.last_end.is_some_and(|last_end| dialed_at <= last_end + MAX_PAUSE) {
             self.last_short_pause = Some(now);
         }
-        self.open = Some((connection, now));
-        self.end = None;
+        self.in_progress = Some((connection, now));
+        self.last_end = None;
     }
 
     /// Handles a local FIN or RST on any connection.
-    pub(super) fn closed(&mut self, now: Instant, connection: Connection) {
-        if let Some((_, start)) = self.open.take_if(|(open, _)| *open == connection) {
-            self.end = (now <= start + MAX_DURATION).then_some(now);
+    pub(super) fn connection_closed(&mut self, now: Instant, connection: Connection) {
+        if let Some((_, start)) =
+            self.in_progress.take_if(|(in_progress, _)| *in_progress == connection)
+        {
+            self.last_end = (now <= start + MAX_DURATION).then_some(now);
         }
     }
 

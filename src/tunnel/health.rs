@@ -197,7 +197,7 @@ pub(super) struct Evidence {
     /// Observations that point to one cause.
     cause: Option<Streak<Symptom>>,
     /// Our handshake responses since the peer last confirmed a session by using it.
-    unconfirmed: Option<Streak<()>>,
+    unconfirmed_responses: Option<Streak<()>>,
 }
 
 impl Evidence {
@@ -211,40 +211,45 @@ impl Evidence {
 
     /// Records a handshake response that we have sent.
     pub(super) fn response_sent(&mut self, now: Instant) {
-        note(&mut self.unconfirmed, now, ());
+        note(&mut self.unconfirmed_responses, now, ());
     }
 
     /// Returns true if the peer has not used the session of a recent response.
     pub(super) fn has_unconfirmed_response(&self, now: Instant) -> bool {
-        self.unconfirmed.is_some_and(|streak| streak.is_recent(now))
+        self.unconfirmed_responses.is_some_and(|streak| streak.is_recent(now))
     }
 
     /// Returns the time since which the peer evidently does not receive our responses.
     pub(super) fn one_direction_since(&self, now: Instant) -> Option<Instant> {
-        self.unconfirmed.filter(|streak| streak.is_conclusive(now)).map(|streak| streak.since)
+        self.unconfirmed_responses
+            .filter(|streak| streak.is_conclusive(now))
+            .map(|streak| streak.since)
     }
 
     /// Records the proof that the peer receives our datagrams.
     pub(super) fn session_established(&mut self) {
-        self.unconfirmed = None;
+        self.unconfirmed_responses = None;
     }
 
-    /// Returns the health of the peer. `heard` is the time of its last datagram in a session,
-    /// `unanswered` the number of our initiations since its last response, and `lacks_path` is true
-    /// if there is no path to send initiations on.
+    /// Returns the health of the peer.
+    ///
+    /// `last_heard` is the time of the peer's last datagram in a session, `unanswered_initiations`
+    /// the number of our initiations since its last response, and `lacks_path` is true if there is
+    /// no path to send initiations on.
     pub(super) fn health(
         &self,
         now: Instant,
-        heard: Instant,
-        unanswered: u32,
+        last_heard: Instant,
+        unanswered_initiations: u32,
         lacks_path: bool,
         has_session: bool,
     ) -> Condition {
         let one_direction = self.one_direction_since(now);
-        let is_unanswered = unanswered >= EVIDENCE_THRESHOLD && now >= heard + SILENCE_TIMEOUT;
-        let is_unreachable = lacks_path && now >= heard + NO_PATH_TIMEOUT;
+        let is_unanswered =
+            unanswered_initiations >= EVIDENCE_THRESHOLD && now >= last_heard + SILENCE_TIMEOUT;
+        let is_unreachable = lacks_path && now >= last_heard + NO_PATH_TIMEOUT;
         let is_silent = is_unanswered || is_unreachable;
-        let down_since = one_direction.or((is_silent || !has_session).then_some(heard));
+        let down_since = one_direction.or((is_silent || !has_session).then_some(last_heard));
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,
             // The evidence for other causes can be forged, so report them only if the peer is down.

@@ -14,7 +14,7 @@ use super::sessions::{Identity, Sessions};
 struct Slot {
     key: PublicKey,
     /// True if this slot uses [`Keyring::second_preshared_key`].
-    is_second: bool,
+    uses_second_preshared_key: bool,
     /// `None` while the device has no private key.
     sessions: Option<Sessions>,
     /// The last initiation that we responded to, and when.
@@ -23,7 +23,7 @@ struct Slot {
 
 impl Slot {
     fn new(key: PublicKey) -> Self {
-        Self { key, is_second: false, sessions: None, last_initiation: None }
+        Self { key, uses_second_preshared_key: false, sessions: None, last_initiation: None }
     }
 }
 
@@ -33,12 +33,12 @@ pub(super) struct Keyring {
     standby: Option<Slot>,
     /// True while the standby key is swapped in to handle one message. It is swapped out
     /// afterwards, unless that message establishes a session.
-    is_provisional: bool,
+    is_swap_provisional: bool,
     preshared_key: Option<PresharedKey>,
     second_preshared_key: Option<PresharedKey>,
-    /// The slot, identified by its [`Slot::is_second`], whose preshared key failed to authenticate
-    /// the last handshake response.
-    mismatch: Option<bool>,
+    /// The slot, identified by its [`Slot::uses_second_preshared_key`], whose preshared key failed
+    /// to authenticate the last handshake response.
+    mismatched_slot: Option<bool>,
 }
 
 impl Keyring {
@@ -46,10 +46,10 @@ impl Keyring {
         Self {
             active: Slot::new(key),
             standby: None,
-            is_provisional: false,
+            is_swap_provisional: false,
             preshared_key: None,
             second_preshared_key: None,
-            mismatch: None,
+            mismatched_slot: None,
         }
     }
 
@@ -62,15 +62,15 @@ impl Keyring {
         }
         self.standby = None;
         self.second_preshared_key = None;
-        self.active.is_second = false;
+        self.active.uses_second_preshared_key = false;
         true
     }
 
     /// Sets a second preshared key that the peer may use; `None` stands for no key. Call
     /// [`Self::renew`] next.
     pub(super) fn set_second_preshared_key(&mut self, key: Option<PresharedKey>) {
-        self.active.is_second = false;
-        self.standby = Some(Slot { is_second: true, ..Slot::new(self.active.key) });
+        self.active.uses_second_preshared_key = false;
+        self.standby = Some(Slot { uses_second_preshared_key: true, ..Slot::new(self.active.key) });
         self.second_preshared_key = key;
     }
 
@@ -90,7 +90,7 @@ impl Keyring {
         mut allocate: impl FnMut() -> u32,
     ) {
         for slot in std::iter::once(&mut self.active).chain(&mut self.standby) {
-            let preshared_key = if slot.is_second {
+            let preshared_key = if slot.uses_second_preshared_key {
                 self.second_preshared_key.as_ref()
             } else {
                 self.preshared_key.as_ref()
@@ -126,24 +126,24 @@ impl Keyring {
     ///
     /// An initiation or a late packet is not enough: anyone can replay an old one.
     pub(super) fn confirm(&mut self) {
-        self.is_provisional = false;
-        self.mismatch = None;
+        self.is_swap_provisional = false;
+        self.mismatched_slot = None;
     }
 
     /// Records a handshake response that fails to authenticate under the active preshared key.
     pub(super) fn note_mismatch(&mut self) {
-        self.mismatch = Some(self.active.is_second);
+        self.mismatched_slot = Some(self.active.uses_second_preshared_key);
     }
 
     /// Returns true if the last response showed that the peer does not have the active preshared
     /// key.
     pub(super) fn is_mismatched(&self) -> bool {
-        self.mismatch == Some(self.active.is_second)
+        self.mismatched_slot == Some(self.active.uses_second_preshared_key)
     }
 
     /// Undoes [`Self::try_standby`], unless the key was confirmed meanwhile.
     pub(super) fn revert(&mut self) {
-        if self.is_provisional {
+        if self.is_swap_provisional {
             self.swap();
         }
     }
@@ -151,7 +151,7 @@ impl Keyring {
     fn swap(&mut self) {
         if let Some(standby) = &mut self.standby {
             mem::swap(&mut self.active, standby);
-            self.is_provisional = !self.is_provisional;
+            self.is_swap_provisional = !self.is_swap_provisional;
         }
     }
 
@@ -160,7 +160,9 @@ impl Keyring {
     }
 
     pub(super) fn has_two_preshared_keys(&self) -> bool {
-        self.standby.as_ref().is_some_and(|standby| standby.is_second != self.active.is_second)
+        self.standby.as_ref().is_some_and(|standby| {
+            standby.uses_second_preshared_key != self.active.uses_second_preshared_key
+        })
     }
 
     /// Returns true if this receiver index belongs to a session under the standby key.

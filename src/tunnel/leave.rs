@@ -50,19 +50,19 @@ type Packet = (VnetHeader, Headers, Vec<u8>);
 pub(super) enum SegmentVerdict {
     Pass,
     /// Send the segment. It begins the member's full state, in a state exchange.
-    State,
+    BeginsState,
     /// Do not send the segment now. [`LocalMember::release`] will return it.
     Held,
     /// Like `Held`, and the segment has revealed a new Alertmanager process. Send the leave for the
     /// previous process now.
-    Replaced,
+    HeldForLeave,
 }
 
 /// The identity of the local Alertmanager, as its gossip shows it.
 #[derive(Debug, Default)]
 pub(super) struct LocalMember {
-    is_disabled: bool,
-    own: Option<IpAddr>,
+    is_leave_disabled: bool,
+    own_address: Option<IpAddr>,
     peers: BTreeMap<PeerId, IpAddr>,
     label: Vec<u8>,
     /// The names that the member's gossip has listed as alive at this machine's address.
@@ -83,14 +83,14 @@ pub(super) struct LocalMember {
 #[derive(Debug)]
 struct Hold {
     until: Instant,
-    dead: Names,
+    dead_names: Names,
     packets: Vec<Packet>,
 }
 
 impl LocalMember {
     /// Sets the overlay addresses at which the Alertmanagers of a peer and of this host listen.
     pub(super) fn set_members(&mut self, id: PeerId, peer: IpAddr, own: IpAddr) {
-        self.own = Some(own);
+        self.own_address = Some(own);
         self.peers.insert(id, peer);
     }
 
@@ -100,7 +100,7 @@ impl LocalMember {
     }
 
     pub(super) fn set_enabled(&mut self, is_enabled: bool) {
-        self.is_disabled = !is_enabled;
+        self.is_leave_disabled = !is_enabled;
     }
 
     /// Returns the cluster label, which is empty if there is none or no gossip yet.
@@ -127,8 +127,8 @@ impl LocalMember {
         if !self.names.is_empty() {
             // Ignore parse errors: the datagram is then a fragment, or of another protocol.
             let _ = memberlist::read_alive(message, &mut self.decompressor, |node| {
-                if let Some(known) = self.names.get_mut(&node.name) {
-                    *known = node.incarnation.max(*known);
+                if let Some(known_incarnation) = self.names.get_mut(&node.name) {
+                    *known_incarnation = node.incarnation.max(*known_incarnation);
                 }
             });
         }
@@ -147,30 +147,30 @@ impl LocalMember {
     ) -> SegmentVerdict {
         let Some((from, to)) = headers.ports else { return SegmentVerdict::Pass };
         let has_gossip_port = from == port || to == port;
-        if !has_gossip_port || self.own != Some(headers.source) {
+        if !has_gossip_port || self.own_address != Some(headers.source) {
             return SegmentVerdict::Pass;
         }
         let connection = (from, SocketAddr::new(headers.destination, to));
         let was_holding = self.hold.is_some();
         let mut verdict = SegmentVerdict::Pass;
-        if let Some((data, opened)) = self.first_data(now, connection, headers, packet)
+        if let Some((data, opened_at)) = self.first_data(now, connection, headers, packet)
             && let Some((header, nodes)) = read_state(data, &mut self.decompressor)
         {
-            verdict = SegmentVerdict::State;
+            verdict = SegmentVerdict::BeginsState;
             self.update_names(now, SocketAddr::new(headers.source, port), header.nodes, nodes);
             // Only periodic exchanges that our member begins show its interval. Its responses
             // follow the other member's timer.
             if to == port && !header.is_join {
-                self.exchanges.begun(now, connection, opened);
+                self.exchanges.exchange_started(now, connection, opened_at);
             }
         }
         if tcp::is_closing(headers, packet) {
-            self.exchanges.closed(now, connection);
+            self.exchanges.connection_closed(now, connection);
         }
         match &mut self.hold {
             Some(hold) if hold.packets.len() < MAX_HELD => {
                 hold.packets.push((*offload, *headers, packet.to_vec()));
-                if was_holding { SegmentVerdict::Held } else { SegmentVerdict::Replaced }
+                if was_holding { SegmentVerdict::Held } else { SegmentVerdict::HeldForLeave }
             }
             _ => verdict,
         }
@@ -206,7 +206,7 @@ impl LocalMember {
         if data.is_empty() {
             return None;
         }
-        self.connections.remove(index).map(|(_, opened)| (data, opened))
+        self.connections.remove(index).map(|(_, opened_at)| (data, opened_at))
     }
 
     /// Updates the names at our address from a member list. `nodes` holds the first of its `total`
@@ -224,29 +224,29 @@ impl LocalMember {
             let is_new = node.is_alive() && !self.names.contains_key(&node.name);
             if total == 1 || (awaits_successor && is_new) {
                 awaits_successor = false;
-                self.replace(now, &node.name);
+                self.replace_member(now, &node.name);
             }
             if !node.is_alive() {
                 self.names.remove(&node.name);
             } else if self.names.len() < MAX_NAMES || self.names.contains_key(&node.name) {
-                let known = self.names.entry(node.name).or_default();
-                *known = node.incarnation.max(*known);
+                let known_incarnation = self.names.entry(node.name).or_default();
+                *known_incarnation = node.incarnation.max(*known_incarnation);
             }
         }
     }
 
     /// Records the name of the process that now owns the gossip port, and prepares a leave for all
     /// other names at this address.
-    fn replace(&mut self, now: Instant, name: &[u8]) {
+    fn replace_member(&mut self, now: Instant, name: &[u8]) {
         self.started();
-        let mut dead = std::mem::take(&mut self.names);
-        dead.remove(name);
+        let mut dead_names = std::mem::take(&mut self.names);
+        dead_names.remove(name);
         if let Some(hold) = &mut self.hold {
-            hold.dead.append(&mut dead);
-            hold.dead.remove(name);
-        } else if !dead.is_empty() && !self.is_disabled {
-            info!(member = %format_names(&dead), "Alertmanager has restarted: telling the peers that its old name has left");
-            self.hold = Some(Hold { until: now + HOLD_TIME, dead, packets: Vec::new() });
+            hold.dead_names.append(&mut dead_names);
+            hold.dead_names.remove(name);
+        } else if !dead_names.is_empty() && !self.is_leave_disabled {
+            info!(member = %format_names(&dead_names), "Alertmanager has restarted: telling the peers that its old name has left");
+            self.hold = Some(Hold { until: now + HOLD_TIME, dead_names, packets: Vec::new() });
         }
     }
 
@@ -260,7 +260,7 @@ impl LocalMember {
         if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
             return false;
         }
-        if self.is_disabled {
+        if self.is_leave_disabled {
             self.names.clear();
             return false;
         }
@@ -280,12 +280,15 @@ impl LocalMember {
 
     /// Returns the packets with the leave messages, each with its peer.
     pub(super) fn leaves(&self, port: u16) -> Vec<(PeerId, Vec<u8>)> {
-        let dead = self.hold.as_ref().map_or(&self.names, |hold| &hold.dead);
+        let dead_names = self.hold.as_ref().map_or(&self.names, |hold| &hold.dead_names);
         let mut packets = Vec::new();
-        for (name, incarnation) in dead {
+        for (name, incarnation) in dead_names {
             let message = memberlist::leave(&self.label, name, *incarnation);
             packets.extend(self.peers.iter().filter_map(|(id, peer)| {
-                Some((*id, udp::packet((self.own?, port).into(), (*peer, port).into(), &message)?))
+                Some((
+                    *id,
+                    udp::packet((self.own_address?, port).into(), (*peer, port).into(), &message)?,
+                ))
             }));
         }
         packets
@@ -401,15 +404,15 @@ mod tests {
         local.send(1, &state(&[(b'a', 1, 1)]));
         assert!(!local.close(SECOND).is_empty());
         let members = state(&[(b'b', 2, 1), (b'a', 1, 1), (b'c', 1, 1), (b'd', 1, 1)]);
-        assert_eq!(local.send(2, &members), SegmentVerdict::Replaced);
+        assert_eq!(local.send(2, &members), SegmentVerdict::HeldForLeave);
         assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
     }
 
     #[test]
     fn successor_with_another_name_waits_for_the_leave() {
         let mut local = Local::new();
-        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), SegmentVerdict::State);
-        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::Replaced);
+        assert_eq!(local.send(1, &state(&[(b'a', 1, 1)])), SegmentVerdict::BeginsState);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::HeldForLeave);
         assert_eq!(local.segment(2, ACK, b"rest"), SegmentVerdict::Held);
         assert_eq!(local.leaves(), [memberlist::leave(b"", b"a", 1)]);
         assert_eq!((local.0.deadline(), local.0.release().len()), (Some(local.1 + HOLD_TIME), 2));
@@ -443,7 +446,11 @@ mod tests {
         local.send(1, &state(&[(b'a', 1, 1)]));
         let observed = local.1 + SECOND;
         local.1 += 2 * SECOND;
-        assert_eq!(local.send(2, &state(&[(b'a', 1, 1)])), SegmentVerdict::State, "a fixed name");
+        assert_eq!(
+            local.send(2, &state(&[(b'a', 1, 1)])),
+            SegmentVerdict::BeginsState,
+            "a fixed name"
+        );
         assert!(!local.0.port_closed(observed), "the observation is outdated");
 
         local.send(3, &state(&[(b'c', 1, 1)]));
@@ -451,7 +458,7 @@ mod tests {
         let retransmitted = local.segment(2, ACK, &state(&[(b'a', 1, 1)]));
         assert_eq!(retransmitted, SegmentVerdict::Pass);
         let truncated = state(&[(b'a', 1, 1), (b'c', 1, 1)]);
-        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), SegmentVerdict::State);
+        assert_eq!(local.send(4, &truncated[..truncated.len() - 1]), SegmentVerdict::BeginsState);
     }
 
     #[test]
@@ -459,7 +466,7 @@ mod tests {
         let mut local = Local::new();
         local.0.set_enabled(false);
         local.send(1, &state(&[(b'a', 1, 1)]));
-        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::State);
+        assert_eq!(local.send(2, &state(&[(b'c', 1, 1)])), SegmentVerdict::BeginsState);
         assert!(local.close(SECOND).is_empty());
     }
 

@@ -27,9 +27,9 @@ pub(super) struct Envelope {
 #[derive(Default)]
 pub(super) struct Outbox {
     bytes: Vec<u8>,
-    used: usize,
+    used_len: usize,
     bursts: Vec<Burst>,
-    next: usize,
+    next_burst: usize,
 }
 
 /// Datagrams that one system call can send. They have the same envelope and length, and only the
@@ -56,19 +56,19 @@ impl Outbox {
     /// Returns a buffer for the next datagram. [`Outbox::push`] queues it.
     #[inline]
     pub(super) fn reserve(&mut self, len: usize) -> &mut [u8] {
-        let end = self.used + len;
+        let end = self.used_len + len;
         if self.bytes.len() < end {
             self.bytes.resize(end, 0);
         }
-        self.bytes.get_mut(self.used..end).unwrap_or_default()
+        self.bytes.get_mut(self.used_len..end).unwrap_or_default()
     }
 
     /// Queues the first `len` bytes of the buffer that [`Outbox::reserve`] returned last.
     #[inline]
     pub(super) fn push(&mut self, envelope: Envelope, len: usize) {
-        let bytes = self.used..(self.used + len).min(self.bytes.len());
-        self.used = bytes.end;
-        match self.bursts.get_mut(self.next..).and_then(<[_]>::last_mut) {
+        let bytes = self.used_len..(self.used_len + len).min(self.bytes.len());
+        self.used_len = bytes.end;
+        match self.bursts.get_mut(self.next_burst..).and_then(<[_]>::last_mut) {
             Some(burst) if burst.accepts(&envelope, bytes.len()) => {
                 burst.bytes.end = bytes.end;
                 burst.segments += 1;
@@ -94,19 +94,19 @@ impl Outbox {
 
     /// Returns true if the datagrams of the next [`Outbox::pop`] include gossip.
     pub(super) fn is_gossip_next(&self) -> bool {
-        self.bursts.get(self.next).is_some_and(|burst| burst.has_gossip)
+        self.bursts.get(self.next_burst).is_some_and(|burst| burst.has_gossip)
     }
 
     /// Returns the oldest datagrams that one system call can send. Once the queue is empty, its
     /// buffer is reused.
     pub(super) fn pop(&mut self) -> Option<(Option<PeerId>, Transmit<'_>)> {
-        let Some(burst) = self.bursts.get(self.next) else {
-            self.next = 0;
-            self.used = 0;
+        let Some(burst) = self.bursts.get(self.next_burst) else {
+            self.next_burst = 0;
+            self.used_len = 0;
             self.bursts.clear();
             return None;
         };
-        self.next += 1;
+        self.next_burst += 1;
         let Envelope { peer, to, ecn } = burst.envelope;
         let contents = self.bytes.get(burst.bytes.clone()).unwrap_or_default();
         Some((peer, Transmit { to, ecn, contents, segment_size: burst.segment_size }))
@@ -126,8 +126,8 @@ mod tests {
     }
 
     fn lengths(outbox: &mut Outbox) -> Vec<(usize, usize)> {
-        let next = || outbox.pop().map(|(_, sent)| (sent.contents.len(), sent.segment_size));
-        std::iter::from_fn(next).collect()
+        let next_burst = || outbox.pop().map(|(_, sent)| (sent.contents.len(), sent.segment_size));
+        std::iter::from_fn(next_burst).collect()
     }
 
     #[test]

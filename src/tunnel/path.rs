@@ -44,7 +44,7 @@ const LOSS_THRESHOLD: u32 = 5 * GAP_PENALTY;
 ///
 /// It is below [`LOSS_THRESHOLD`], because the peer may notice the loss and change paths before we
 /// do.
-const SUSPECT_THRESHOLD: u32 = GAP_PENALTY + 1;
+const ROAMING_LOSS_THRESHOLD: u32 = GAP_PENALTY + 1;
 
 /// A UDP address at which a peer may be reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ pub(super) struct PathSelector {
     /// In order of preference.
     candidates: Vec<Candidate>,
     /// Candidates that did not respond when they were last in use, while another one did.
-    silent: Vec<SocketAddr>,
+    silent_endpoints: Vec<SocketAddr>,
     /// For each candidate in hold-down, the earliest time of its next trial.
     hold_downs: HashMap<SocketAddr, Instant>,
     /// The candidate whose handshake is in progress.
@@ -100,13 +100,13 @@ pub(super) struct PathSelector {
     /// path do not undo a trial.
     pinned_until: Option<Instant>,
     /// The loss score of `current`.
-    loss: u32,
+    loss_score: u32,
     /// The position of the next datagram in [`Self::rotation`]; 0 while `current` works.
     cursor: usize,
     /// True if a datagram has tried an endpoint since the last routing error.
-    has_tried: bool,
+    has_attempt_without_error: bool,
     /// Consecutive attempts for which the host had no route.
-    unroutable: usize,
+    unroutable_attempts: usize,
     /// True if neither this host nor the peer has an endpoint.
     has_no_endpoint: bool,
     tcp: Fallback,
@@ -129,7 +129,7 @@ struct Fallback {
     /// The peer's last report: true if it receives our UDP datagrams. `None` before the first one.
     report: Option<bool>,
     /// When the peer last reported that it receives our UDP datagrams.
-    udp_confirmed: Option<Instant>,
+    udp_confirmed_at: Option<Instant>,
     /// When anything last arrived on the connection.
     last_activity: Option<Instant>,
     /// True if datagrams were sent over TCP at the last poll.
@@ -145,7 +145,7 @@ impl PathSelector {
             (_, Some(connection)) => Some(connection),
             (Purpose::Data { is_overdue: false }, None) => self.current,
             (Purpose::Data { is_overdue: true }, None) => {
-                self.attempted();
+                self.record_attempt();
                 self.rotate()
             }
             // Initiations ignore the cursor, which data also advances. So consecutive initiations
@@ -182,7 +182,7 @@ impl PathSelector {
     /// current one.
     pub(super) fn begin_trial(&mut self, now: Instant) -> Option<Endpoint> {
         let current = self.current?.address;
-        let is_lossy = self.loss >= LOSS_THRESHOLD;
+        let is_lossy = self.loss_score >= LOSS_THRESHOLD;
         let candidate = self.candidates.iter().find(|candidate| {
             candidate.address != current
                 && candidate.origin != Origin::Learned
@@ -248,11 +248,11 @@ impl PathSelector {
             && !self.current.is_some_and(|current| self.is_listed(current.address))
         {
             self.current = Some(first.address.into());
-            self.loss = 0;
+            self.loss_score = 0;
         }
         let is_candidate =
             |address: &_| self.candidates.iter().any(|candidate| candidate.address == *address);
-        self.silent.retain(is_candidate);
+        self.silent_endpoints.retain(is_candidate);
         self.hold_downs.retain(|address, _| is_candidate(address));
     }
 
@@ -289,11 +289,11 @@ impl PathSelector {
         was_silent: bool,
     ) {
         debug!(%from, %to, origin = ?self.origin(to), "endpoint changed");
-        self.silent.retain(|address| ![from, to].contains(address));
+        self.silent_endpoints.retain(|address| ![from, to].contains(address));
         if was_silent && self.is_listed(from) {
-            self.silent.push(from);
+            self.silent_endpoints.push(from);
         }
-        if std::mem::take(&mut self.loss) >= SUSPECT_THRESHOLD {
+        if std::mem::take(&mut self.loss_score) >= ROAMING_LOSS_THRESHOLD {
             self.hold_down(from, now + LOSSY_HOLD_DOWN);
             if self.trial == Some(to) {
                 // Allow another trial of the new endpoint at once, in case the peer's datagrams
@@ -310,10 +310,10 @@ impl PathSelector {
     /// `missing` is the size of the counter gap before the datagram, or -1 if it is late and fills
     /// a gap.
     pub(super) fn update_loss_score(&mut self, missing: i64) {
-        self.loss = match missing {
-            0 => self.loss.saturating_sub(1),
-            ..0 => self.loss.saturating_sub(GAP_PENALTY),
-            1.. => (self.loss + GAP_PENALTY).min(2 * LOSS_THRESHOLD),
+        self.loss_score = match missing {
+            0 => self.loss_score.saturating_sub(1),
+            ..0 => self.loss_score.saturating_sub(GAP_PENALTY),
+            1.. => (self.loss_score + GAP_PENALTY).min(2 * LOSS_THRESHOLD),
         };
     }
 
@@ -337,7 +337,7 @@ impl PathSelector {
         self.tcp.last_activity = Some(now);
         self.tcp.report = Some(receives_udp);
         if receives_udp {
-            self.tcp.udp_confirmed = Some(now);
+            self.tcp.udp_confirmed_at = Some(now);
         }
     }
 
@@ -368,16 +368,16 @@ impl PathSelector {
     /// Records an attempt to reach an endpoint.
     ///
     /// If the previous attempt caused no routing error, the count of such errors restarts.
-    pub(super) fn attempted(&mut self) {
-        if std::mem::replace(&mut self.has_tried, true) {
-            self.unroutable = 0;
+    pub(super) fn record_attempt(&mut self) {
+        if std::mem::replace(&mut self.has_attempt_without_error, true) {
+            self.unroutable_attempts = 0;
         }
     }
 
     /// Records that the host had no route for the last attempt.
     pub(super) fn no_route(&mut self) {
-        if std::mem::take(&mut self.has_tried) {
-            self.unroutable += 1;
+        if std::mem::take(&mut self.has_attempt_without_error) {
+            self.unroutable_attempts += 1;
         }
     }
 
@@ -409,7 +409,7 @@ impl PathSelector {
     pub(super) fn awaits_report(&self, now: Instant) -> bool {
         self.tcp.connection.is_some()
             && self.tcp.report.is_none()
-            && !self.is_stalled(now)
+            && !self.is_tcp_stalled(now)
             && self.receives_udp(now)
     }
 
@@ -426,7 +426,7 @@ impl PathSelector {
 
     /// Returns the candidates that did not respond when they were last in use.
     pub(super) fn silent_endpoints(&self) -> &[SocketAddr] {
-        &self.silent
+        &self.silent_endpoints
     }
 
     /// Returns true if the configuration lists this address, or a host name that resolves to it.
@@ -451,7 +451,7 @@ impl PathSelector {
     /// For a peer without UDP endpoints, the TCP endpoints count instead.
     pub(super) fn has_route(&self) -> bool {
         match self.current {
-            Some(_) => self.unroutable < self.rotation_len(),
+            Some(_) => self.unroutable_attempts < self.rotation_len(),
             None => !self.tcp.is_unroutable,
         }
     }
@@ -467,7 +467,7 @@ impl PathSelector {
     }
 
     /// Returns true if `stream` is the peer's TCP connection.
-    pub(super) fn owns(&self, stream: Stream) -> bool {
+    pub(super) fn owns_stream(&self, stream: Stream) -> bool {
         self.tcp.connection.is_some_and(|own| own.stream == Some(stream))
     }
 
@@ -487,7 +487,7 @@ impl PathSelector {
         let is_replaced = |last_udp: Option<Instant>| {
             self.tcp.connection.is_some() && last_udp.is_none_or(|at| now >= at + UDP_BLOCKED_AFTER)
         };
-        Tcp { to: is_replaced(self.tcp.udp_confirmed), from: is_replaced(self.tcp.heard_by_udp) }
+        Tcp { to: is_replaced(self.tcp.udp_confirmed_at), from: is_replaced(self.tcp.heard_by_udp) }
     }
 
     /// Returns the TCP connection if it currently carries our datagrams.
@@ -495,14 +495,14 @@ impl PathSelector {
         let connection = self.tcp.connection?;
         let uses_udp = match self.tcp.report {
             Some(true) => true,
-            Some(false) if !self.is_stalled(now) => false,
+            Some(false) if !self.is_tcp_stalled(now) => false,
             // Without a current report, assume that UDP works in both directions or in neither.
             _ => self.receives_udp(now),
         };
         (!uses_udp).then_some(connection)
     }
 
-    fn is_stalled(&self, now: Instant) -> bool {
+    fn is_tcp_stalled(&self, now: Instant) -> bool {
         self.tcp.last_activity.is_none_or(|at| now >= at + SILENT_AFTER)
     }
 

@@ -66,8 +66,8 @@ pub(super) struct Peer {
     resend: ResendBuffer,
     resets: Resets,
     evidence: Evidence,
-    copies: CopyDetector,
-    added: Instant,
+    copy_detector: CopyDetector,
+    added_at: Instant,
     /// When the tunnel last came up, after an outage in either direction.
     up_since: Option<Instant>,
     /// Since when there has been no TCP connection: the time of our last report on a connection, or
@@ -75,7 +75,7 @@ pub(super) struct Peer {
     unconnected_since: Instant,
     round_trip: Option<Duration>,
     /// The number of the peer's datagrams that are lost or late, according to counter gaps.
-    missing: i64,
+    missing_datagrams: i64,
     counters: Counters,
     drops: Drops,
 }
@@ -91,12 +91,12 @@ impl Peer {
             resend: ResendBuffer::new(gossip.map_or(Duration::ZERO, |gossip| gossip.resend)),
             resets: Resets::default(),
             evidence: Evidence::default(),
-            copies: CopyDetector::default(),
-            added: now,
+            copy_detector: CopyDetector::default(),
+            added_at: now,
             up_since: None,
             unconnected_since: now,
             round_trip: None,
-            missing: 0,
+            missing_datagrams: 0,
             counters: Counters::default(),
             drops: Drops::default(),
         }
@@ -284,34 +284,34 @@ impl Peer {
             self.timers.ack_wanted(cx.now);
             return Ok(opened);
         }
-        self.heard_on(cx, &from);
+        self.record_transport(cx, &from);
         // A reordered datagram does not show that its session is still in use.
         if is_older && missing >= 0 && from.stream.is_none() {
             self.detect_duplicate_key(cx.now, from);
         }
         let missing = if self.path.has_recent_tcp(cx.now) { 0 } else { missing };
         if missing != 0 {
-            self.missing += missing;
-            let is_missing = self.missing.unsigned_abs() > self.counters.rx_lost;
+            self.missing_datagrams += missing;
+            let is_missing = self.missing_datagrams.unsigned_abs() > self.counters.rx_lost;
             self.timers.missing_changed(cx.now, is_missing);
         }
         let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
-        self.received(cx, from, data.len());
+        self.message_received(cx, from, data.len());
         if from.stream.is_none() {
             self.path.update_loss_score(missing);
         }
         if is_newer {
             // An initiator uses its new session as soon as our response arrives, so the time since
             // that response is one round trip.
-            let responded = self.keys.last_initiation().map(|(at, _)| at);
-            self.timers.confirmed(cx.now, responded);
-            if let Some(at) = responded {
+            let responded_at = self.keys.last_initiation().map(|(at, _)| at);
+            self.timers.session_confirmed(cx.now, responded_at);
+            if let Some(at) = responded_at {
                 self.resets.set_round_trip(cx.now - at);
             }
-            self.established(cx);
+            self.session_established(cx);
         }
         if !is_older {
-            self.copies.newest_session_used();
+            self.copy_detector.newest_session_used();
         }
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
@@ -322,8 +322,8 @@ impl Peer {
         if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
             self.want_handshake(cx);
         }
-        let is_back = cx.has_gossip && pause != Pause::None;
-        if matches!(opened, Opened::Packet(_)) || is_back {
+        let is_back_from_silence = cx.has_gossip && pause != Pause::None;
+        if matches!(opened, Opened::Packet(_)) || is_back_from_silence {
             self.timers.ack_wanted(cx.now);
         }
         self.rekey_if_due(cx, REKEY_AFTER_TIME_RECEIVING);
@@ -358,14 +358,14 @@ impl Peer {
             [_, false] => current,
         };
         let is_reported = self.health(now).has(Cause::CopiedKey);
-        if self.copies.older_session_used(now, is_reported) {
+        if self.copy_detector.older_session_used(now, is_reported) {
             self.evidence.note(now, Trouble::KeyInUseAt(suspect.address));
         }
     }
 
     /// Counts a delivered packet, and any congestion mark that was discarded because the packet
     /// does not support ECN.
-    pub(super) fn delivered(&mut self, inner: Ecn, outer: Ecn) {
+    pub(super) fn count_delivered(&mut self, inner: Ecn, outer: Ecn) {
         self.counters.rx_packets += 1;
         if (inner, outer) == (Ecn::NotCapable, Ecn::Congested) {
             self.drops.count(DropReason::CongestionMarked);
@@ -385,7 +385,7 @@ impl Peer {
     }
 
     /// Handles any authenticated message of the peer.
-    fn received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
+    fn message_received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
         self.counters.rx_bytes += len as u64;
         if from.stream.is_none() {
             let source = if self.timers.is_source_changing(cx.now) { None } else { from.source };
@@ -408,7 +408,7 @@ impl Peer {
     /// Starts a handshake on a TCP connection that this host has dialed.
     ///
     /// The peer closes any connection that does not begin with a handshake.
-    pub(super) fn start_on(&mut self, cx: &mut Context<'_>, connection: Endpoint) {
+    pub(super) fn start_on_connection(&mut self, cx: &mut Context<'_>, connection: Endpoint) {
         self.timers.handshake_wanted(cx.now);
         if !self.timers.is_set(Timer::Retry) {
             self.timers.handshake_started();
@@ -461,7 +461,7 @@ impl Peer {
             }
             self.initiate(cx);
         } else {
-            self.timers.gave_up(cx.now);
+            self.timers.handshake_abandoned(cx.now);
         }
     }
 
@@ -487,12 +487,12 @@ impl Peer {
             // that it has now.
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
-        self.path.attempted();
-        let round = self.path.rotation_len();
-        self.timers.initiated(cx.now, round, cx.rng);
+        self.path.record_attempt();
+        let endpoint_count = self.path.rotation_len();
+        self.timers.initiation_sent(cx.now, endpoint_count, cx.rng);
         // This event is for users of the library; hushwire's own worker ignores it. It follows two
         // unanswered attempts at each endpoint, and repeats after every four more.
-        if self.timers.attempts() as usize % (4 * round) == 2 * round {
+        if self.timers.attempts() as usize % (4 * endpoint_count) == 2 * endpoint_count {
             cx.events.push_back(Event::Unanswered { peer: self.public_key });
         }
     }
@@ -502,7 +502,7 @@ impl Peer {
         let out = cx.datagrams.reserve(INITIATION_LEN);
         // Never repeat an old initiation on TCP: the peer would reject it as a replay, and close
         // the connection.
-        let retransmit = to.stream.is_none() && self.timers.is_slow(cx.now);
+        let retransmit = to.stream.is_none() && self.timers.is_handshake_slow(cx.now);
         if let Some(len) = sessions.initiate(cx.now, out, retransmit) {
             self.queue(cx, to, Ecn::NotCapable, len);
             debug!(peer = %self.keys.key(), to = %to.address, "handshake initiation sent");
@@ -531,12 +531,12 @@ impl Peer {
                 self.round_trip = Some(time);
             }
         }
-        self.heard_on(cx, &from);
-        self.received(cx, from, response.len());
+        self.record_transport(cx, &from);
+        self.message_received(cx, from, response.len());
         self.path.end_trial(cx.now);
         self.queue(cx, from, Ecn::NotCapable, len);
         debug!(peer = %self.public_key, from = %from.address, "handshake response received");
-        self.established(cx);
+        self.session_established(cx);
         Ok(())
     }
 
@@ -561,7 +561,9 @@ impl Peer {
             self.with_standby_key(|peer| peer.respond(cx, from, initiation))
         };
         if result.is_ok() && self.keys.has_two_preshared_keys() {
-            self.with_standby_key(|peer| peer.respond_again(cx, from, initiation));
+            self.with_standby_key(|peer| {
+                peer.respond_with_other_preshared_key(cx, from, initiation)
+            });
         }
         if result == Err(DropReason::ReplayedHandshake) && self.timers.is_silent(cx.now) {
             self.handle_old_initiation(cx, initiation);
@@ -577,7 +579,7 @@ impl Peer {
     ) -> Result<(), DropReason> {
         let last = self.keys.last_initiation().map(|(at, _)| at);
         let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownPeer)?;
-        if last.is_some_and(|last| Timers::is_too_soon(cx.now, last)) {
+        if last.is_some_and(|last| Timers::is_initiation_too_soon(cx.now, last)) {
             return Err(DropReason::UnderLoad);
         }
         let len = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))?;
@@ -593,7 +595,7 @@ impl Peer {
         }
         // Do not roam until data arrives: just after our start, an attacker can replay an old
         // initiation.
-        self.received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
+        self.message_received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
         self.queue(cx, from, Ecn::NotCapable, len);
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
         self.timers.response_sent(cx.now);
@@ -609,7 +611,12 @@ impl Peer {
 
     /// Sends a second response, under the other preshared key: an initiation does not show which
     /// key the peer has.
-    fn respond_again(&mut self, cx: &mut Context<'_>, from: Endpoint, initiation: &[u8]) {
+    fn respond_with_other_preshared_key(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: Endpoint,
+        initiation: &[u8],
+    ) {
         let Some(sessions) = self.keys.sessions_mut() else { return };
         if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
         {
@@ -629,23 +636,23 @@ impl Peer {
         let (Some(accepted), Some(rejected)) = (timestamp_of(last), timestamp_of(old)) else {
             return;
         };
-        let behind = (accepted + cx.now.saturating_duration_since(at)).saturating_sub(rejected);
-        if behind > CLOCK_SKEW_THRESHOLD {
-            self.evidence.note(cx.now, Trouble::ClockSetBack(behind.as_secs()));
+        let clock_lag = (accepted + cx.now.saturating_duration_since(at)).saturating_sub(rejected);
+        if clock_lag > CLOCK_SKEW_THRESHOLD {
+            self.evidence.note(cx.now, Trouble::ClockSetBack(clock_lag.as_secs()));
         }
         self.want_handshake(cx);
     }
 
     /// Handles a session that is ready for packets: a new one, or one that the peer has begun to
     /// use.
-    fn established(&mut self, cx: &mut Context<'_>) {
+    fn session_established(&mut self, cx: &mut Context<'_>) {
         self.keys.confirm();
         let sessions = self.keys.sessions();
         let at = sessions.and_then(|sessions| sessions.current(cx.now)).map(|session| session.at);
         let awaits_response = sessions.is_some_and(Sessions::awaits_response);
         let was_down = self.timers.established(cx.now, at, awaits_response);
         self.evidence.session_established();
-        self.copies.session_established();
+        self.copy_detector.session_established();
         if was_down || self.resend.is_held() {
             self.up_since = Some(cx.now);
         }
@@ -691,11 +698,15 @@ impl Peer {
     ) {
         self.keys.renew(now, identity, allocate);
         self.timers.keys_changed();
-        self.copies = CopyDetector::default();
+        self.copy_detector = CopyDetector::default();
     }
 
     /// Runs a method with the key, active or standby, whose sessions have this receiver index.
-    pub(super) fn with_receiver<T>(&mut self, index: u32, run: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn with_key_for_index<T>(
+        &mut self,
+        index: u32,
+        run: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         if self.keys.is_standby_index(index) { self.with_standby_key(run) } else { run(self) }
     }
 
@@ -744,7 +755,7 @@ impl Peer {
     /// Records whether an authenticated datagram came by UDP or TCP.
     ///
     /// On a new TCP connection, we report at once whether the peer's UDP datagrams arrive.
-    fn heard_on(&mut self, cx: &Context<'_>, from: &Endpoint) {
+    fn record_transport(&mut self, cx: &Context<'_>, from: &Endpoint) {
         if self.path.heard(cx.now, from) {
             debug!(peer = %self.public_key, from = %from.address, "receiving from the peer over TCP");
             self.timers.report_wanted(cx.now);
@@ -763,7 +774,7 @@ impl Peer {
         {
             self.queue_untimed(cx, to, Ecn::NotCapable, len);
         }
-        self.timers.reported(cx.now);
+        self.timers.report_sent(cx.now);
         self.check_transport(cx);
     }
 
@@ -849,7 +860,7 @@ impl Peer {
                     self.resend_batch(cx);
                 }
                 Timer::Missing => {
-                    self.counters.rx_lost = self.missing.unsigned_abs();
+                    self.counters.rx_lost = self.missing_datagrams.unsigned_abs();
                     // If the peer's datagrams were lost, ours probably were too.
                     cx.probes.underlay_loss(cx.id);
                     self.resend.mark_lost();
@@ -949,14 +960,14 @@ impl Peer {
         let is_diverted = self.timers.is_silent(now)
             && self.has_session(now)
             && self.timers.is_session_settled(now);
-        if is_diverted && self.copies.unknown_session_used(now) {
+        if is_diverted && self.copy_detector.unknown_session_used(now) {
             self.evidence.note(now, Trouble::OurKeyInUse);
         }
     }
 
     /// Returns when the peer was last heard, or when it was added if it has never been heard.
     pub(super) fn last_heard(&self) -> Instant {
-        self.timers.last_heard().unwrap_or(self.added)
+        self.timers.last_heard().unwrap_or(self.added_at)
     }
 
     pub(super) fn up_since(&self) -> Option<Instant> {
@@ -988,9 +999,10 @@ impl Peer {
         let health =
             self.evidence.health(now, heard, unanswered, lacks_path, self.has_session(now));
         // If the peer's initiations arrive, missing endpoints cannot be the cause.
-        let is_heard = health.has(Cause::OneDirection);
-        let is_silent = is_heard || health.has(Cause::Silent);
-        let is_isolated = health.down_since.is_some() && !is_heard && self.path.has_no_endpoint();
+        let receives_initiations = health.has(Cause::OneDirection);
+        let is_silent = receives_initiations || health.has(Cause::Silent);
+        let is_isolated =
+            health.down_since.is_some() && !receives_initiations && self.path.has_no_endpoint();
         let symptom = Symptom::most_significant([
             health.symptom,
             (is_silent && !self.path.has_route()).then_some(Trouble::NoRoute.into()),

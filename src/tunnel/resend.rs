@@ -110,7 +110,7 @@ pub(super) struct ResendBuffer {
     /// Packets from `repeats` whose time has come, and which wait for their batch.
     due_repeats: VecDeque<Vec<u8>>,
     /// Unacknowledged packets that were discarded as too old or too many.
-    expired: u64,
+    expired_packets: u64,
 }
 
 impl ResendBuffer {
@@ -124,7 +124,7 @@ impl ResendBuffer {
             history: VecDeque::new(),
             repeats: Vec::new(),
             due_repeats: VecDeque::new(),
-            expired: 0,
+            expired_packets: 0,
         }
     }
 
@@ -136,7 +136,7 @@ impl ResendBuffer {
             } else {
                 self.due.pop_front();
             }
-            self.expired += 1;
+            self.expired_packets += 1;
         }
         self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
     }
@@ -266,7 +266,7 @@ impl ResendBuffer {
 
     /// Returns the number of unacknowledged packets that were discarded.
     pub(super) fn expired(&self) -> u64 {
-        self.expired
+        self.expired_packets
     }
 
     /// Returns the packets that may not have arrived, each with the time at which Alertmanager sent
@@ -295,7 +295,7 @@ impl ResendBuffer {
         for queue in [&mut self.due, &mut self.pending] {
             let before = queue.len();
             queue.retain(|entry| now.saturating_duration_since(entry.created) <= max_age);
-            self.expired += (before - queue.len()) as u64;
+            self.expired_packets += (before - queue.len()) as u64;
         }
     }
 
@@ -331,12 +331,12 @@ impl ResendBuffer {
 fn announces_receiver(packet: &[u8], decompressor: &mut Decompressor) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));
-    let mut is_named = false;
+    let mut is_announced = false;
     // A parse error means another protocol, or a fragment.
     let _ = memberlist::read_alive(message, decompressor, |node| {
-        is_named |= node.address.ip() == headers.destination;
+        is_announced |= node.address.ip() == headers.destination;
     });
-    is_named
+    is_announced
 }
 
 /// Returns the destination of a packet, if the packet is a memberlist ping.

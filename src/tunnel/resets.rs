@@ -74,14 +74,14 @@ pub(super) enum LinkState {
 
 impl Link {
     /// Returns true if this tunnel works, although another peer has been unreachable since
-    /// `unreachable`.
+    /// `unreachable_since`.
     ///
     /// It is not enough that the tunnel is up. If this host itself is cut off, its peers fall
     /// silent one after the other, and also recover one after the other. So this peer must have
     /// been heard well into the outage, and must have been up for some seconds.
-    fn is_unaffected(&self, now: Instant, unreachable: Instant) -> bool {
+    fn is_unaffected(&self, now: Instant, unreachable_since: Instant) -> bool {
         matches!(self.state, LinkState::Up(since) if now >= since + UNREACHABLE_AFTER)
-            && self.heard + KEEPALIVE_SPREAD >= unreachable
+            && self.heard + KEEPALIVE_SPREAD >= unreachable_since
     }
 }
 
@@ -103,11 +103,11 @@ pub(super) struct Resets {
     /// When Alertmanager's start was noticed; `None` once the join to this peer is over.
     join_started: Option<Instant>,
     /// The last time at which the peer responded to a SYN.
-    responded: Option<Instant>,
+    last_response: Option<Instant>,
     /// The round trip of the last handshake, whoever began it.
     round_trip: Duration,
     /// The next check for another reachable member, if the last one found none.
-    recheck: Option<Instant>,
+    next_recheck: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,7 +122,7 @@ impl Resets {
         let is_recent = |at: Instant| now < at + NOTICE_DELAY;
         // Older attempts belong to the previous process.
         self.attempts.retain(|attempt| is_recent(attempt.sent));
-        let has_joined = self.attempts.is_empty() && self.responded.is_some_and(is_recent);
+        let has_joined = self.attempts.is_empty() && self.last_response.is_some_and(is_recent);
         self.join_started = (!has_joined).then_some(now);
     }
 
@@ -148,7 +148,7 @@ impl Resets {
     /// Handles the peer's response to a SYN. `response` is `None` for an ICMP error.
     pub(super) fn responded(&mut self, now: Instant, response: Option<Segment>) {
         self.join_started = None;
-        self.responded = Some(now);
+        self.last_response = Some(now);
         self.attempts
             .retain(|attempt| response.is_some_and(|segment| segment.to != attempt.syn.from));
     }
@@ -162,7 +162,7 @@ impl Resets {
         let oldest = self.attempts.front()?.sent + CONNECT_TIME;
         let link = link();
         let outage =
-            self.unreachable_at(link).and_then(|at| self.recheck.max(Some(at.max(oldest))));
+            self.unreachable_at(link).and_then(|at| self.next_recheck.max(Some(at.max(oldest))));
         outage.into_iter().chain(self.join_deadline(link)).min()
     }
 
@@ -170,18 +170,18 @@ impl Resets {
     pub(super) fn poll(&mut self, now: Instant, link: Link, cluster: &Cluster) -> Vec<Vec<u8>> {
         let Cluster { others, exchanges_frequently } = cluster;
         self.attempts.retain(|attempt| now < attempt.sent + ATTEMPT_TTL);
-        let unreachable = self.unreachable_at(link).filter(|at| *at <= now);
-        let stalls_others =
-            unreachable.is_some_and(|at| others.iter().any(|other| other.is_unaffected(now, at)));
-        let ends_early = stalls_others && *exchanges_frequently;
-        self.recheck = (!ends_early).then_some(now + RECHECK_INTERVAL);
+        let unreachable_since = self.unreachable_at(link).filter(|at| *at <= now);
+        let stalls_others = unreachable_since
+            .is_some_and(|at| others.iter().any(|other| other.is_unaffected(now, at)));
+        let must_abort_early = stalls_others && *exchanges_frequently;
+        self.next_recheck = (!must_abort_early).then_some(now + RECHECK_INTERVAL);
 
         let is_join_over = self.join_deadline(link).is_some_and(|deadline| deadline <= now);
         let is_joining = self.join_started.is_some();
         let mut packets = Vec::new();
         self.attempts.retain(|&Attempt { syn, sent }| {
-            let must_end = is_join_over || (ends_early && now >= sent + CONNECT_TIME);
-            if !must_end {
+            let must_abort = is_join_over || (must_abort_early && now >= sent + CONNECT_TIME);
+            if !must_abort {
                 return true;
             }
             // Without the ICMP error, checks such as `hushwire wait` would assume that the member
@@ -207,24 +207,26 @@ impl Resets {
         let started = self.join_started?;
         let sent = self.attempts.back()?.sent;
         let is_unreachable = self.unreachable_at(link).is_some_and(|at| at <= sent);
-        let timeout = if is_unreachable { CONNECT_TIME } else { self.response_time() };
+        let timeout = if is_unreachable { CONNECT_TIME } else { self.response_timeout() };
         Some((started + GRACE_PERIOD).max(sent + timeout))
     }
 
     /// Returns the time from which the peer counts as unreachable, unless it responds.
     fn unreachable_at(&self, link: Link) -> Option<Instant> {
-        let silent = link.heard + UNREACHABLE_AFTER;
+        let silence_deadline = link.heard + UNREACHABLE_AFTER;
         match link.state {
             LinkState::Up(_) | LinkState::Unconfirmed => None,
-            LinkState::Unanswered(since) => Some(silent.max(since + self.response_time())),
+            LinkState::Unanswered(since) => {
+                Some(silence_deadline.max(since + self.response_timeout()))
+            }
             // A later response to a SYN proves that the outage is over, seconds before the next
             // handshake would.
-            LinkState::OneDirection(since) => (self.responded < Some(since)).then_some(since),
-            LinkState::NoPath => Some(silent),
+            LinkState::OneDirection(since) => (self.last_response < Some(since)).then_some(since),
+            LinkState::NoPath => Some(silence_deadline),
         }
     }
 
-    fn response_time(&self) -> Duration {
+    fn response_timeout(&self) -> Duration {
         self.round_trip * 3 / 2 + MARGIN
     }
 }

@@ -23,14 +23,14 @@ pub(super) struct Session {
     /// True if we initiated the session, which makes us responsible for its rekey (section 6.2).
     pub(super) initiator: bool,
     /// The counter of the next datagram, if none is lost.
-    expected: u64,
+    expected_counter: u64,
 }
 
 impl Session {
     pub(super) fn new(index: u32, at: Instant, initiator: bool) -> Self {
         let fresh_until = at + REKEY_AFTER_TIME;
         let usable_until = at + REJECT_AFTER_TIME;
-        Self { index, at, fresh_until, usable_until, initiator, expected: 0 }
+        Self { index, at, fresh_until, usable_until, initiator, expected_counter: 0 }
     }
 
     pub(super) fn age(&self, now: Instant) -> Duration {
@@ -41,9 +41,9 @@ impl Session {
     ///
     /// Returns -1 for a late datagram, which fills an earlier gap.
     pub(super) fn count(&mut self, counter: u64) -> i64 {
-        match counter.checked_sub(self.expected) {
+        match counter.checked_sub(self.expected_counter) {
             Some(missing) => {
-                self.expected = counter + 1;
+                self.expected_counter = counter + 1;
                 missing as i64
             }
             None => -1,
@@ -91,8 +91,8 @@ pub(super) struct RejectedRun {
 
 impl RejectedRun {
     pub(super) fn add(&mut self, receiver: u32, counter: u64) {
-        let rises = self.receiver == receiver && self.counter < counter;
-        let count = if rises { self.count + 1 } else { 1 };
+        let continues_run = self.receiver == receiver && self.counter < counter;
+        let count = if continues_run { self.count + 1 } else { 1 };
         *self = Self { receiver, counter, count };
     }
 

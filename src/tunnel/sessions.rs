@@ -126,7 +126,7 @@ pub(super) struct Sessions {
     current: Option<Session>,
     /// The sender index of our newest initiation while `Tunn` waits for its response. After 90 s of
     /// waiting, `Tunn` discards all its sessions.
-    awaited: Option<u32>,
+    awaited_index: Option<u32>,
     /// Our initiations for which `Tunn` still accepts a response, the newest first.
     ///
     /// `Tunn` remembers only its last two handshakes, including those that the peer has initiated.
@@ -134,7 +134,7 @@ pub(super) struct Sessions {
     /// The last local index that `Tunn` has assigned. Each handshake takes the next one.
     last_index: u32,
     /// Datagrams that were rejected since the last valid one.
-    rejected: RejectedRun,
+    rejected_run: RejectedRun,
 }
 
 struct Initiation {
@@ -162,10 +162,10 @@ impl Sessions {
             tunn_time: now,
             established: [None; SESSIONS],
             current: None,
-            awaited: None,
+            awaited_index: None,
             initiations: [None, None],
             last_index: 0,
-            rejected: RejectedRun::default(),
+            rejected_run: RejectedRun::default(),
         }
     }
 
@@ -196,7 +196,7 @@ impl Sessions {
     /// initiated, and neither would rekey. So `initiator` is also true if we have initiated another
     /// session that is at least as new.
     pub(super) fn current(&self, now: Instant) -> Option<Session> {
-        let mut current = self.usable(now)?;
+        let mut current = self.usable_session(now)?;
         let is_ours = |session: &Session| session.initiator && session.at >= current.at;
         let initiator = self.established.iter().flatten().any(is_ours);
         current.initiator = initiator;
@@ -205,7 +205,7 @@ impl Sessions {
 
     /// Returns true if there is a session that would seal a packet now.
     pub(super) fn is_usable(&self, now: Instant) -> bool {
-        self.usable(now).is_some()
+        self.usable_session(now).is_some()
     }
 
     /// Returns true if the session that would seal a packet now is younger than `REKEY_AFTER_TIME`.
@@ -213,7 +213,7 @@ impl Sessions {
         self.current.is_some_and(|session| now < session.fresh_until)
     }
 
-    fn usable(&self, now: Instant) -> Option<Session> {
+    fn usable_session(&self, now: Instant) -> Option<Session> {
         self.current.filter(|session| now < session.usable_until)
     }
 
@@ -242,7 +242,7 @@ impl Sessions {
             return None;
         };
         self.last_index = message::sender_index(initiation)?;
-        self.awaited = Some(self.last_index);
+        self.awaited_index = Some(self.last_index);
         let bytes = initiation.first_chunk().copied()?;
         let newest = Initiation { index: self.last_index, at: now, bytes, is_retransmitted: false };
         self.shift_initiations(Some(newest));
@@ -269,7 +269,7 @@ impl Sessions {
         self.shift_initiations(None);
         // `Tunn` still accepts a response to our own initiation, but it will no longer discard its
         // sessions if none arrives.
-        self.awaited = None;
+        self.awaited_index = None;
         self.add(Session::new(self.last_index, self.tunn_time, false));
         Ok(len)
     }
@@ -293,7 +293,7 @@ impl Sessions {
         };
         let len = confirmation.len();
         let session = Session::new(index, self.tunn_time, true);
-        self.awaited.take_if(|awaited| *awaited == index);
+        self.awaited_index.take_if(|awaited_index| *awaited_index == index);
         let mut initiations = self.initiations.iter_mut();
         let answered = initiations.find_map(|slot| slot.take_if(|sent| sent.index == index));
         self.add(session);
@@ -305,9 +305,10 @@ impl Sessions {
         Ok((len, round_trip))
     }
 
-    /// Returns true if our newest initiation is unanswered. It must be retried, see `awaited`.
+    /// Returns true if our newest initiation is unanswered. It must be retried, see
+    /// `awaited_index`.
     pub(super) fn awaits_response(&self) -> bool {
-        self.awaited.is_some()
+        self.awaited_index.is_some()
     }
 
     /// Stores the cookie of a reply, which proves our address in the next initiation.
@@ -327,7 +328,7 @@ impl Sessions {
     ///
     /// `out` must be [`DATA_OVERHEAD`] bytes longer, and at least [`INITIATION_LEN`].
     pub(super) fn seal(&mut self, now: Instant, packet: &[u8], out: &mut [u8]) -> Option<usize> {
-        self.usable(now)?;
+        self.usable_session(now)?;
         // `Tunn` panics if `out` is too short for the packet or for an initiation.
         if out.len() < (packet.len() + DATA_OVERHEAD).max(INITIATION_LEN) {
             return None;
@@ -341,7 +342,7 @@ impl Sessions {
     /// Returns true if the peer sends with counters that it has used before, or in a session that
     /// has ended: it was probably resumed from a memory snapshot.
     pub(super) fn is_desynchronized(&self) -> bool {
-        self.rejected.is_conclusive()
+        self.rejected_run.is_conclusive()
     }
 
     /// Decrypts transport data into `out`, which must be as long as `data`.
@@ -354,19 +355,19 @@ impl Sessions {
         let Some(Message::Data { receiver }) = Message::parse(data) else {
             return Err(DropReason::MalformedMessage);
         };
-        let received = self.open_in(receiver, now, data, out);
+        let received = self.open_in_session(receiver, now, data, out);
         match (&received, message::counter(data)) {
-            (Ok(_), _) => self.rejected = RejectedRun::default(),
+            (Ok(_), _) => self.rejected_run = RejectedRun::default(),
             (
                 Err(DropReason::Replayed | DropReason::UnknownIndex | DropReason::SessionExpired),
                 Some(counter),
-            ) => self.rejected.add(receiver, counter),
+            ) => self.rejected_run.add(receiver, counter),
             _ => {}
         }
         received
     }
 
-    fn open_in(
+    fn open_in_session(
         &mut self,
         receiver: u32,
         now: Instant,
@@ -407,7 +408,7 @@ impl Sessions {
     /// Returns true if a session or an initiation is left.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         self.update_time(now);
-        self.awaited.is_some() || self.established.iter().any(Option::is_some)
+        self.awaited_index.is_some() || self.established.iter().any(Option::is_some)
     }
 
     /// Makes `Tunn` read the clock, and forgets the sessions that have expired.
@@ -428,7 +429,7 @@ impl Sessions {
             // new session.
             self.established = [None; SESSIONS];
             self.current = None;
-            self.awaited = None;
+            self.awaited_index = None;
         } else if self.tunn.time_since_last_handshake().is_none() {
             // `Tunn` has expired the session before we did: its clock runs while the machine is
             // suspended, and `Instant` does not.

@@ -185,7 +185,7 @@ pub(super) struct Timers {
     /// Initiations sent in the current handshake.
     attempts: u32,
     /// The time at which the current handshake is given up.
-    wanted_until: Option<Instant>,
+    handshake_wanted_until: Option<Instant>,
     unanswered_initiations: u32,
     /// When the first of the unanswered initiations was sent.
     unanswered_since: Instant,
@@ -206,7 +206,7 @@ impl Timers {
             responses_without_data: 0,
             last_handshake: None,
             attempts: 0,
-            wanted_until: None,
+            handshake_wanted_until: None,
             unanswered_initiations: 0,
             unanswered_since: now,
             responds_slowly: false,
@@ -260,13 +260,14 @@ impl Timers {
 
     /// Extends the time for which a handshake is retried.
     pub(super) fn handshake_wanted(&mut self, now: Instant) {
-        self.wanted_until = self.wanted_until.max(Some(now + REKEY_ATTEMPT_TIME));
+        self.handshake_wanted_until =
+            self.handshake_wanted_until.max(Some(now + REKEY_ATTEMPT_TIME));
     }
 
     /// Handles the start of the device, which needs a handshake although no packet is waiting.
     pub(super) fn start_wanted(&mut self, now: Instant) {
         let time = if self.has_gossip { REKEY_ATTEMPT_TIME } else { BARE_START_TIME };
-        self.wanted_until = self.wanted_until.max(Some(now + time));
+        self.handshake_wanted_until = self.handshake_wanted_until.max(Some(now + time));
     }
 
     /// Handles the start of a handshake.
@@ -283,15 +284,20 @@ impl Timers {
     }
 
     /// Handles an initiation that was sent to one of several addresses, which are tried in turn.
-    pub(super) fn initiated(&mut self, now: Instant, addresses: usize, rng: &mut fastrand::Rng) {
+    pub(super) fn initiation_sent(
+        &mut self,
+        now: Instant,
+        endpoint_count: usize,
+        rng: &mut fastrand::Rng,
+    ) {
         let tried = self.attempts as usize + 1;
-        let delay = if !tried.is_multiple_of(addresses.max(1)) {
+        let delay = if !tried.is_multiple_of(endpoint_count.max(1)) {
             NEXT_ENDPOINT_DELAY
         } else if self.responds_slowly && !self.is_silent(now) {
             // The current session still works, so we can wait for a slow response before we retry.
             REKEY_TIMEOUT
         } else {
-            let rounds = tried / addresses.max(1);
+            let rounds = tried / endpoint_count.max(1);
             match rounds {
                 1 => FIRST_RETRY,
                 2 if self.persistent_keepalive == 0 => SECOND_RETRY,
@@ -309,21 +315,22 @@ impl Timers {
 
     /// Handles a datagram that was not sent. In a handshake, the next address is tried at once, if
     /// one is left.
-    pub(super) fn send_failed(&mut self, now: Instant, addresses: usize) {
-        if self.is_set(Timer::Retry) && (self.attempts as usize) < addresses {
+    pub(super) fn send_failed(&mut self, now: Instant, endpoint_count: usize) {
+        if self.is_set(Timer::Retry) && (self.attempts as usize) < endpoint_count {
             self.set(Timer::Retry, now);
         }
     }
 
     /// Handles a handshake that was abandoned, because no packet needs it any more.
-    pub(super) fn gave_up(&mut self, now: Instant) {
+    pub(super) fn handshake_abandoned(&mut self, now: Instant) {
         self.set_once(Timer::Expire, now);
     }
 
     /// Handles a handshake response that we have sent.
     pub(super) fn response_sent(&mut self, now: Instant) {
-        let confirm = if self.is_slow(now) { REKEY_TIMEOUT } else { CONFIRM_TIMEOUT };
-        self.set(Timer::Unconfirmed, now + confirm);
+        let confirm_timeout =
+            if self.is_handshake_slow(now) { REKEY_TIMEOUT } else { CONFIRM_TIMEOUT };
+        self.set(Timer::Unconfirmed, now + confirm_timeout);
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
 
@@ -336,10 +343,10 @@ impl Timers {
         self.responses_without_data = self.responses_without_data.saturating_add(1);
     }
 
-    /// Handles the peer's first use of a session. `responded` is when we sent the handshake
+    /// Handles the peer's first use of a session. `responded_at` is when we sent the handshake
     /// response.
-    pub(super) fn confirmed(&mut self, now: Instant, responded: Option<Instant>) {
-        self.responds_slowly = responded.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
+    pub(super) fn session_confirmed(&mut self, now: Instant, responded_at: Option<Instant>) {
+        self.responds_slowly = responded_at.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
     }
 
     /// Handles a session that is ready for packets.
@@ -359,7 +366,7 @@ impl Timers {
         if awaits_response {
             // The later initiation must be retried, because boringtun discards every session 90 s
             // after an unanswered one. Wait the full timeout first, since the response may be slow.
-            self.wanted_until = Some(now + REKEY_ATTEMPT_TIME);
+            self.handshake_wanted_until = Some(now + REKEY_ATTEMPT_TIME);
             self.set(Timer::Retry, now + REKEY_TIMEOUT);
         } else {
             self.clear(Timer::Retry);
@@ -446,7 +453,7 @@ impl Timers {
 
     /// Schedules the next report. If this one was sent early, the interval counts from its due
     /// time.
-    pub(super) fn reported(&mut self, now: Instant) {
+    pub(super) fn report_sent(&mut self, now: Instant) {
         self.set(
             Timer::Report,
             self.report_due_soon(now).unwrap_or(now).max(now) + REPORT_INTERVAL,
@@ -522,7 +529,7 @@ impl Timers {
 
     /// Returns true if a packet still needs the current handshake.
     pub(super) fn is_handshake_wanted(&self, now: Instant) -> bool {
-        self.wanted_until.is_some_and(|until| now < until)
+        self.handshake_wanted_until.is_some_and(|until| now < until)
     }
 
     /// Returns true if the peer has not been heard for [`SILENT_AFTER`].
@@ -546,14 +553,14 @@ impl Timers {
     /// We then retransmit the same initiation instead of creating a new one, so that a late
     /// response is still valid. The price is that the peer answers each initiation only once: a
     /// lost response then costs [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
-    pub(super) fn is_slow(&self, now: Instant) -> bool {
+    pub(super) fn is_handshake_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
         self.responds_slowly || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
     }
 
     /// Returns true if an initiation exceeds the rate limit. `last` is when we answered the
     /// previous one.
-    pub(super) fn is_too_soon(now: Instant, last: Instant) -> bool {
+    pub(super) fn is_initiation_too_soon(now: Instant, last: Instant) -> bool {
         now < last + INITIATION_SPACING
     }
 

@@ -43,7 +43,7 @@ pub enum GossipPort {
 /// The current round of probes, one for each peer.
 #[derive(Debug, Default)]
 pub(super) struct Round {
-    began: Option<Instant>,
+    began_at: Option<Instant>,
     /// Source port and sequence number of the SYNs.
     port: u16,
     sequence: u32,
@@ -53,7 +53,7 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn begin(now: Instant, rng: &mut fastrand::Rng) -> Self {
-        Self { began: Some(now), port: rng.u16(SOURCE_PORTS), sequence: rng.u32(..), packets: 0 }
+        Self { began_at: Some(now), port: rng.u16(SOURCE_PORTS), sequence: rng.u32(..), packets: 0 }
     }
 
     pub(super) fn tun_packet_read(&mut self) {
@@ -63,7 +63,7 @@ impl Round {
     /// Returns true if the next round is due.
     pub(super) fn is_over(&self, now: Instant, is_undecided: bool) -> bool {
         let interval = if is_undecided { RESPONSE_TIMEOUT } else { INTERVAL };
-        self.began.is_none_or(|began| now >= began + interval)
+        self.began_at.is_none_or(|began_at| now >= began_at + interval)
     }
 
     /// Returns true if too few packets have passed for the TUN's queue to overflow and drop a
@@ -95,7 +95,7 @@ pub(super) struct IngressProbe {
     members: Option<(IpAddr, IpAddr)>,
     is_pending: bool,
     /// Consecutive probes without a response.
-    lost: u32,
+    lost_probes: u32,
     result: GossipPort,
     /// True if the port was closed, and an Alertmanager may have started since.
     is_outdated: bool,
@@ -118,9 +118,9 @@ impl IngressProbe {
         let (peer, own) = self.members?;
         let was_pending = std::mem::take(&mut self.is_pending);
         if was_pending && was_reliable {
-            self.lost += 1;
+            self.lost_probes += 1;
         }
-        if self.lost >= LOSS_THRESHOLD {
+        if self.lost_probes >= LOSS_THRESHOLD {
             self.result = GossipPort::Dropped;
             self.is_outdated = false;
         }

@@ -15,8 +15,8 @@ use std::time::Instant;
 
 pub use self::ingress::GossipPort;
 use self::ingress::{IngressProbe, Round};
-pub(super) use self::syn_tracker::Step;
 use self::syn_tracker::SynTracker;
+pub(super) use self::syn_tracker::TcpHandshakeStep;
 use super::PeerId;
 use super::health::Trouble;
 use super::symptom::Symptom;
@@ -42,7 +42,7 @@ struct PeerProbes {
     syns: SynTracker,
     ingress: IngressProbe,
     /// Consecutive egress probes that have not reached the TUN, including the pending one.
-    lost_egress: u32,
+    lost_egress_probes: u32,
     /// True if there is no gossip with this peer.
     is_ignored: bool,
     /// True if a response to an ingress probe would miss the interface for a reason other than a
@@ -67,34 +67,34 @@ impl Probes {
 
     // Alertmanager's own traffic.
 
-    /// Handles a step of a TCP handshake that goes to a peer, which was last heard at `heard`.
+    /// Handles a step of a TCP handshake that goes to a peer, which was last heard at `last_heard`.
     pub(super) fn step_sent(
         &mut self,
         now: Instant,
         id: PeerId,
-        heard: Instant,
-        step: Step,
+        last_heard: Instant,
+        step: TcpHandshakeStep,
         packet: &[u8],
     ) {
-        self.peer(id).syns.sent(now, heard, step, packet);
+        self.peer(id).syns.sent(now, last_heard, step, packet);
         let flags = || Some(Segment::of(&Headers::of(packet)?, packet)?.flags);
         match step {
             // An outgoing SYN may be the join of an Alertmanager that has just opened its port.
             // Other programs connect too, so let the next probe decide.
-            Step::Syn(_) => {
+            TcpHandshakeStep::Syn(_) => {
                 for peer in self.peers.values_mut() {
                     peer.ingress.invalidate_closed();
                 }
             }
-            Step::Response if flags().is_some_and(|flags| flags & SYN != 0) => {
+            TcpHandshakeStep::Response if flags().is_some_and(|flags| flags & SYN != 0) => {
                 self.peer(id).ingress.port_in_use();
             }
-            Step::Response | Step::Rejection => {}
+            TcpHandshakeStep::Response | TcpHandshakeStep::Rejection => {}
         }
     }
 
     /// Handles a step of a TCP handshake that comes from a peer.
-    pub(super) fn step_received(&mut self, now: Instant, id: PeerId, step: Step) {
+    pub(super) fn step_received(&mut self, now: Instant, id: PeerId, step: TcpHandshakeStep) {
         self.peer(id).syns.received(now, step);
     }
 
@@ -112,9 +112,14 @@ impl Probes {
     ///
     /// The caller retransmits it, to notice soon when the firewall is fixed. By default,
     /// Alertmanager itself connects only once a minute.
-    pub(super) fn lost_syn(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Vec<u8>> {
+    pub(super) fn lost_syn(
+        &self,
+        now: Instant,
+        id: PeerId,
+        last_heard: Instant,
+    ) -> Option<Vec<u8>> {
         let syns = &self.peers.get(&id)?.syns;
-        syns.are_outgoing_lost(now, heard).then(|| syns.last_outgoing().to_vec())
+        syns.are_outgoing_lost(now, last_heard).then(|| syns.last_outgoing().to_vec())
     }
 
     /// Handles a datagram from the local gossip port, which proves that a process has bound the
@@ -213,7 +218,7 @@ impl Probes {
         let egress_port = if is_ipv4 { v4 } else { v6 };
         *egress_port = Some(port);
         for id in peers {
-            let lost = &mut self.peer(id).lost_egress;
+            let lost = &mut self.peer(id).lost_egress_probes;
             *lost = lost.saturating_add(1);
         }
     }
@@ -231,22 +236,23 @@ impl Probes {
 
     /// Ends the pending probe to a peer without counting it as lost.
     pub(super) fn end_egress(&mut self, id: PeerId) {
-        self.peer(id).lost_egress = 0;
+        self.peer(id).lost_egress_probes = 0;
     }
 
     // Results.
 
     /// Returns the symptom of a host firewall that drops gossip with a peer, if there is one.
     ///
-    /// `heard` is when the peer was last heard.
-    pub(super) fn trouble(&self, now: Instant, id: PeerId, heard: Instant) -> Option<Symptom> {
+    /// `last_heard` is when the peer was last heard.
+    pub(super) fn trouble(&self, now: Instant, id: PeerId, last_heard: Instant) -> Option<Symptom> {
         let peer = self.peers.get(&id).filter(|peer| !peer.is_ignored)?;
         let drops_incoming =
             peer.syns.are_incoming_lost(now) || peer.gossip_port() == GossipPort::Dropped;
         Symptom::most_significant([
-            (peer.lost_egress >= EGRESS_LOSS_THRESHOLD).then_some(Trouble::FirewallOut.into()),
+            (peer.lost_egress_probes >= EGRESS_LOSS_THRESHOLD)
+                .then_some(Trouble::FirewallOut.into()),
             drops_incoming.then_some(Trouble::FirewallIn.into()),
-            peer.syns.are_outgoing_lost(now, heard).then_some(Trouble::FirewallThere.into()),
+            peer.syns.are_outgoing_lost(now, last_heard).then_some(Trouble::FirewallThere.into()),
         ])
     }
 
@@ -265,7 +271,7 @@ impl PeerProbes {
     /// responses.
     fn gossip_port(&self) -> GossipPort {
         match self.ingress.result() {
-            GossipPort::Dropped if self.lost_egress > 0 => GossipPort::Unknown,
+            GossipPort::Dropped if self.lost_egress_probes > 0 => GossipPort::Unknown,
             result => result,
         }
     }
@@ -280,7 +286,7 @@ mod tests {
     use super::*;
 
     const PEER: PeerId = PeerId(0);
-    const SYN: Step = Step::Syn(IpAddr::V4(Ipv4Addr::new(10, 99, 0, 2)));
+    const SYN: TcpHandshakeStep = TcpHandshakeStep::Syn(IpAddr::V4(Ipv4Addr::new(10, 99, 0, 2)));
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
@@ -308,11 +314,11 @@ mod tests {
             handle(&mut probes, at(63), SYN, is_ours);
             assert_eq!(trouble(&probes, at(63)), Some(expected), "still lost");
             assert_eq!(trouble(&probes, at(63) + syn_tracker::LOSS_TTL), None, "forgotten");
-            handle(&mut probes, at(64), Step::Response, is_ours);
+            handle(&mut probes, at(64), TcpHandshakeStep::Response, is_ours);
             assert_eq!(trouble(&probes, at(65)), Some(expected), "wrong side");
-            handle(&mut probes, at(64), Step::Response, !is_ours);
+            handle(&mut probes, at(64), TcpHandshakeStep::Response, !is_ours);
             assert_eq!(trouble(&probes, at(65)), None);
-            handle(&mut probes, at(70), Step::Rejection, !is_ours);
+            handle(&mut probes, at(70), TcpHandshakeStep::Rejection, !is_ours);
             assert_eq!(trouble(&probes, at(70)), Some(expected));
             probes.ignore(PEER);
             assert_eq!(trouble(&probes, at(70)), None);
@@ -321,10 +327,10 @@ mod tests {
 
     #[test]
     fn syns_to_a_silent_peer_are_no_evidence_of_a_firewall() {
-        let (heard, mut probes) = (Instant::now(), Probes::default());
+        let (last_heard, mut probes) = (Instant::now(), Probes::default());
         for second in [1, 2, 4, 8, 16] {
-            probes.step_sent(heard + SECOND * second, PEER, heard, SYN, &[]);
-            assert_eq!(probes.trouble(heard + SECOND * (second + 1), PEER, heard), None);
+            probes.step_sent(last_heard + SECOND * second, PEER, last_heard, SYN, &[]);
+            assert_eq!(probes.trouble(last_heard + SECOND * (second + 1), PEER, last_heard), None);
         }
     }
 }

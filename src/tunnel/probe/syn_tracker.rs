@@ -24,7 +24,7 @@ const UNREACHABLE_V6: u8 = 1;
 
 /// A step of the TCP handshake with a gossip port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::tunnel) enum Step {
+pub(in crate::tunnel) enum TcpHandshakeStep {
     /// A SYN to this address.
     Syn(IpAddr),
     /// A SYN-ACK or a RST.
@@ -33,7 +33,7 @@ pub(in crate::tunnel) enum Step {
     Rejection,
 }
 
-impl Step {
+impl TcpHandshakeStep {
     /// Classifies a packet. Returns `None` if it is not part of a TCP handshake with `port`.
     pub(in crate::tunnel) fn of(headers: &Headers, packet: &[u8], port: u16) -> Option<Self> {
         let byte = |at| packet.get(headers.transport + at).copied();
@@ -66,23 +66,29 @@ impl Step {
 /// The unanswered SYNs between this host and a peer.
 #[derive(Debug, Default)]
 pub(super) struct SynTracker {
-    incoming: Unanswered,
-    outgoing: Unanswered,
+    incoming: UnansweredSyns,
+    outgoing: UnansweredSyns,
     last_outgoing: Vec<u8>,
 }
 
 impl SynTracker {
     /// Handles a packet of the peer.
-    pub(super) fn received(&mut self, now: Instant, step: Step) {
+    pub(super) fn received(&mut self, now: Instant, step: TcpHandshakeStep) {
         track(now, now, step, &mut self.incoming, &mut self.outgoing);
     }
 
-    /// Handles a packet to the peer, which was last heard at `heard`.
-    pub(super) fn sent(&mut self, now: Instant, heard: Instant, step: Step, packet: &[u8]) {
-        if matches!(step, Step::Syn(_)) {
+    /// Handles a packet to the peer, which was last heard at `last_heard`.
+    pub(super) fn sent(
+        &mut self,
+        now: Instant,
+        last_heard: Instant,
+        step: TcpHandshakeStep,
+        packet: &[u8],
+    ) {
+        if matches!(step, TcpHandshakeStep::Syn(_)) {
             self.last_outgoing = packet.to_vec();
         }
-        track(now, heard, step, &mut self.outgoing, &mut self.incoming);
+        track(now, last_heard, step, &mut self.outgoing, &mut self.incoming);
     }
 
     pub(super) fn reset(&mut self) {
@@ -90,11 +96,11 @@ impl SynTracker {
     }
 
     pub(super) fn reset_incoming(&mut self) {
-        self.incoming = Unanswered::default();
+        self.incoming = UnansweredSyns::default();
     }
 
     pub(super) fn reset_outgoing(&mut self) {
-        self.outgoing = Unanswered::default();
+        self.outgoing = UnansweredSyns::default();
     }
 
     /// Returns true if this host does not respond to the peer's SYNs.
@@ -103,8 +109,8 @@ impl SynTracker {
     }
 
     /// Returns true if the peer does not respond to our SYNs, although it was heard after them.
-    pub(super) fn are_outgoing_lost(&self, now: Instant, heard: Instant) -> bool {
-        self.outgoing.are_lost(now, heard)
+    pub(super) fn are_outgoing_lost(&self, now: Instant, last_heard: Instant) -> bool {
+        self.outgoing.are_lost(now, last_heard)
     }
 
     /// Returns the last SYN to the peer.
@@ -115,42 +121,50 @@ impl SynTracker {
 
 /// Records a handshake step that one of the two hosts has sent.
 ///
-/// `own` tracks the SYNs of that host, and `others` the SYNs that were sent to it.
-fn track(now: Instant, heard: Instant, step: Step, own: &mut Unanswered, others: &mut Unanswered) {
+/// `sender_syns` tracks the SYNs of that host, and `receiver_syns` the SYNs that were sent to it.
+fn track(
+    now: Instant,
+    last_heard: Instant,
+    step: TcpHandshakeStep,
+    sender_syns: &mut UnansweredSyns,
+    receiver_syns: &mut UnansweredSyns,
+) {
     match step {
-        Step::Syn(_) => own.add(now, heard),
-        Step::Response => *others = Unanswered::default(),
+        TcpHandshakeStep::Syn(_) => sender_syns.add(now, last_heard),
+        TcpHandshakeStep::Response => *receiver_syns = UnansweredSyns::default(),
         // One explicit rejection proves a firewall, so skip to the threshold.
-        Step::Rejection => *others = Unanswered { lost: LOSS_THRESHOLD, last: Some(now) },
+        TcpHandshakeStep::Rejection => {
+            *receiver_syns = UnansweredSyns { lost: LOSS_THRESHOLD, last: Some(now) }
+        }
     }
 }
 
 /// The SYNs in one direction since the last response.
 #[derive(Debug, Default)]
-struct Unanswered {
+struct UnansweredSyns {
     /// Lost SYNs before the last one.
     lost: u32,
     last: Option<Instant>,
 }
 
-impl Unanswered {
-    /// Adds a SYN. `heard` is the last time at which the tunnel was known to work.
-    fn add(&mut self, now: Instant, heard: Instant) {
+impl UnansweredSyns {
+    /// Adds a SYN. `last_heard` is the last time at which the tunnel was known to work.
+    fn add(&mut self, now: Instant, last_heard: Instant) {
         match self.last {
             Some(last) if now < last + RESPONSE_TIMEOUT => return,
             Some(last) if now >= last + LOSS_TTL => self.lost = 0,
-            _ => self.lost += u32::from(self.is_last_lost(now, heard)),
+            _ => self.lost += u32::from(self.is_last_lost(now, last_heard)),
         }
         self.last = Some(now);
     }
 
-    fn is_last_lost(&self, now: Instant, heard: Instant) -> bool {
-        self.last.is_some_and(|last| now >= last + RESPONSE_TIMEOUT && heard > last)
+    fn is_last_lost(&self, now: Instant, last_heard: Instant) -> bool {
+        self.last.is_some_and(|last| now >= last + RESPONSE_TIMEOUT && last_heard > last)
     }
 
-    fn are_lost(&self, now: Instant, heard: Instant) -> bool {
+    fn are_lost(&self, now: Instant, last_heard: Instant) -> bool {
         let is_recent = self.last.is_some_and(|last| now < last + LOSS_TTL);
-        is_recent && self.lost + u32::from(self.is_last_lost(now, heard)) >= LOSS_THRESHOLD
+        is_recent && self.lost + u32::from(self.is_last_lost(now, last_heard)) >= LOSS_THRESHOLD
     }
 }
 
@@ -184,20 +198,20 @@ mod tests {
         header
     }
 
-    fn step(packet: &[u8]) -> Option<Step> {
-        Step::of(&Headers::of(packet).unwrap(), packet, PORT)
+    fn step(packet: &[u8]) -> Option<TcpHandshakeStep> {
+        TcpHandshakeStep::of(&Headers::of(packet).unwrap(), packet, PORT)
     }
 
     #[test]
     fn steps_of_a_connection_to_the_gossip_port_are_recognised() {
-        let request = Some(Step::Syn("10.99.0.2".parse().unwrap()));
+        let request = Some(TcpHandshakeStep::Syn("10.99.0.2".parse().unwrap()));
         for (source, destination, flags, expected) in [
             (40000, PORT, SYN, request),
             (40000, PORT, ACK, None),
             (40000, PORT, RST, None),
             (40000, 9093, SYN, None),
-            (PORT, 40000, SYN | ACK, Some(Step::Response)),
-            (PORT, 40000, RST | ACK, Some(Step::Response)),
+            (PORT, 40000, SYN | ACK, Some(TcpHandshakeStep::Response)),
+            (PORT, 40000, RST | ACK, Some(TcpHandshakeStep::Response)),
             (PORT, 40000, ACK, None),
             (9093, 40000, SYN | ACK, None),
         ] {
@@ -219,8 +233,8 @@ mod tests {
         let to = |port| tcp(40000, port, SYN);
         // "Host prohibited" of firewalld, "port unreachable" of a plain REJECT, and "reject route".
         for (kind, code, port, expected) in [
-            (UNREACHABLE, 10, PORT, Some(Step::Rejection)),
-            (UNREACHABLE, 3, PORT, Some(Step::Rejection)),
+            (UNREACHABLE, 10, PORT, Some(TcpHandshakeStep::Rejection)),
+            (UNREACHABLE, 3, PORT, Some(TcpHandshakeStep::Rejection)),
             (UNREACHABLE, FRAGMENTATION_NEEDED, PORT, None),
             (UNREACHABLE, 10, 9093, None),
             (8, 0, PORT, None),
@@ -230,7 +244,7 @@ mod tests {
         }
         let request = turned(ipv6(TCP, &to(PORT)));
         let error = ipv6(ICMPV6, &quote(UNREACHABLE_V6, 1, &request));
-        assert_eq!(step(&error), Some(Step::Rejection));
+        assert_eq!(step(&error), Some(TcpHandshakeStep::Rejection));
         // Not from the machine itself, but from a router behind it.
         let error = ipv4(ICMP, &quote(UNREACHABLE, 1, &ipv4(TCP, &to(PORT))));
         assert_eq!(step(&error), None);

@@ -124,7 +124,7 @@ impl Queries {
         if self.received.iter().filter(|request| request.from == id).count() >= MAX_REQUESTS {
             return None;
         }
-        let is_forwarded = message.about != 0;
+        let must_forward = message.about != 0;
         let request = ReceivedRequest {
             at: cx.now,
             from: id,
@@ -133,11 +133,11 @@ impl Queries {
             destination: headers.destination,
             length: headers.length,
             // Only the other host may respond to a forwarded request.
-            is_answered: is_forwarded,
+            is_answered: must_forward,
         };
         self.received.push(request);
         let max_len = message::max_payload_len(headers.source, headers.length);
-        if is_forwarded {
+        if must_forward {
             let mut others = cx.peers.keys().filter(|(_, other)| *other != id);
             let (_, to) = others.find(|(key, _)| message::key_prefix(key) == message.about)?;
             return self.send(cx, to, None, message.payload, max_len, Some(request));
