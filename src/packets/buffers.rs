@@ -36,18 +36,24 @@ impl Buffers {
         }
     }
 
-    /// Records that a packet of `used` bytes is queued behind `ahead` others.
+    /// Records that a packet of `used_len` bytes is queued behind `packets_ahead` others.
     ///
     /// If the queue is long, a short packet is moved to a buffer of its own size, to save memory.
-    pub(super) fn queued(&mut self, now: Instant, buffer: &mut Vec<u8>, used: usize, ahead: usize) {
-        if ahead > 0 {
+    pub(super) fn packet_queued(
+        &mut self,
+        now: Instant,
+        buffer: &mut Vec<u8>,
+        used_len: usize,
+        packets_ahead: usize,
+    ) {
+        if packets_ahead > 0 {
             self.last_busy = Some(now);
         }
-        if ahead >= MAX_SPARE
-            && used < BUFFER_LEN / 2
-            && let Some(short) = buffer.get(..used).map(<[u8]>::to_vec)
+        if packets_ahead >= MAX_SPARE
+            && used_len < BUFFER_LEN / 2
+            && let Some(short_buffer) = buffer.get(..used_len).map(<[u8]>::to_vec)
         {
-            self.recycle(std::mem::replace(buffer, short));
+            self.recycle(std::mem::replace(buffer, short_buffer));
         }
     }
 
@@ -68,12 +74,12 @@ mod tests {
     fn buffers_of_a_stream_are_kept_until_it_has_ended() {
         let (mut buffers, now) = (Buffers::default(), Instant::now());
         let mut taken: Vec<_> = (0..2 * MAX_SPARE).map(|_| buffers.take()).collect();
-        for (ahead, buffer) in taken.iter_mut().enumerate() {
-            buffers.queued(now, buffer, BUFFER_LEN, ahead);
+        for (packets_ahead, buffer) in taken.iter_mut().enumerate() {
+            buffers.packet_queued(now, buffer, BUFFER_LEN, packets_ahead);
         }
         taken.into_iter().for_each(|buffer| buffers.recycle(buffer));
         // A lone large packet needs no spare buffers.
-        buffers.queued(now + IDLE_TIMEOUT / 2, &mut Vec::new(), 0, 0);
+        buffers.packet_queued(now + IDLE_TIMEOUT / 2, &mut Vec::new(), 0, 0);
         buffers.free_if_idle(now + IDLE_TIMEOUT / 2);
         assert_eq!(buffers.spare.len(), MAX_SPARE);
         buffers.free_if_idle(now + IDLE_TIMEOUT);
@@ -84,7 +90,7 @@ mod tests {
     fn short_packet_in_a_long_queue_gets_a_buffer_of_its_size() {
         let mut buffers = Buffers::default();
         let mut buffer = vec![7; BUFFER_LEN];
-        buffers.queued(Instant::now(), &mut buffer, 3000, MAX_SPARE);
+        buffers.packet_queued(Instant::now(), &mut buffer, 3000, MAX_SPARE);
         assert_eq!(buffer, [7; 3000]);
         buffers.recycle(buffer);
         assert_eq!(buffers.spare.iter().map(Vec::len).collect::<Vec<_>>(), [BUFFER_LEN]);

@@ -29,17 +29,17 @@ pub(crate) struct Alarms {
 
 pub(super) struct IdleWatch {
     watchdog: OwnedFd,
-    alarms: Arc<Alarms>,
+    wakeups: Arc<Alarms>,
     last_check: Instant,
     last_command: Instant,
     is_calm: bool,
 }
 
 impl IdleWatch {
-    pub(super) fn new(now: Instant, watchdog: OwnedFd, alarms: Arc<Alarms>) -> Self {
+    pub(super) fn new(now: Instant, watchdog: OwnedFd, wakeups: Arc<Alarms>) -> Self {
         // Wake the main thread, so that it reads the initial health of the peers.
-        alarms.health.notify_one();
-        Self { watchdog, alarms, last_check: now, last_command: now, is_calm: false }
+        wakeups.health.notify_one();
+        Self { watchdog, wakeups, last_check: now, last_command: now, is_calm: false }
     }
 
     pub(super) fn command_received(&mut self, now: Instant) {
@@ -56,10 +56,10 @@ impl IdleWatch {
         self.last_check + if self.is_calm { watchdog::FEED_INTERVAL } else { CHECK_INTERVAL }
     }
 
-    /// Raises alarms, and feeds the watchdog unless the main thread hangs.
+    /// Wakes the main thread if it has work, and feeds the watchdog unless the main thread hangs.
     pub(super) fn poll(&mut self, now: Instant, device: &mut Device) {
         if device.take_dialed() {
-            self.alarms.dialed.notify_one();
+            self.wakeups.dialed.notify_one();
         }
         if now < self.last_check + CHECK_INTERVAL {
             return;
@@ -72,7 +72,7 @@ impl IdleWatch {
         if was_calm && self.is_calm {
             device.probe_ingress_again(now);
         } else {
-            self.alarms.health.notify_one();
+            self.wakeups.health.notify_one();
         }
     }
 

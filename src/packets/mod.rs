@@ -164,12 +164,14 @@ impl Handle {
     /// Makes the loop feed the parent's watchdog, as long as the main thread keeps sending
     /// commands.
     ///
-    /// Returns the alarms by which the loop wakes the main thread.
+    /// Returns the notifications by which the loop wakes the main thread.
     pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Alarms> {
-        let alarms = Arc::<Alarms>::default();
-        let shared = alarms.clone();
-        self.command(|packets, now| packets.idle = Some(IdleWatch::new(now, watchdog, shared)));
-        alarms
+        let wakeups = Arc::<Alarms>::default();
+        let shared = wakeups.clone();
+        self.command(|packets, now| {
+            packets.idle_watch = Some(IdleWatch::new(now, watchdog, shared))
+        });
+        wakeups
     }
 
     /// Replaces the TUN, and closes the previous one.
@@ -236,13 +238,13 @@ pub fn start(
         tcp: Connections::new(epoll.clone()),
         epoll,
         timer,
-        idle: None,
+        idle_watch: None,
         wake: wake.clone(),
         commands,
         notices,
         bulk: Bulk::default(),
         buffers: Buffers::default(),
-        received: vec![0; BUFFER_LEN],
+        receive_buffer: vec![0; BUFFER_LEN],
         is_stopped: false,
     };
     let thread = std::thread::Builder::new().name("packets".into()).spawn(move || {
@@ -265,7 +267,7 @@ struct PacketLoop {
     epoll: Arc<OwnedFd>,
     timer: Timer,
     /// Feeds the watchdog, and checks the health of the peers. `None` in a bare device.
-    idle: Option<IdleWatch>,
+    idle_watch: Option<IdleWatch>,
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
     notices: UnboundedSender<Notice>,
@@ -274,7 +276,7 @@ struct PacketLoop {
     bulk: Bulk,
     buffers: Buffers,
     /// The receive buffer for datagrams.
-    received: Vec<u8>,
+    receive_buffer: Vec<u8>,
     is_stopped: bool,
 }
 
@@ -314,9 +316,9 @@ impl PacketLoop {
                 }
             }
             self.device.handle_timeout(now);
-            self.tcp.handle_timeout(now, &mut self.device, &mut self.received);
+            self.tcp.handle_timeout(now, &mut self.device, &mut self.receive_buffer);
             self.seal_bulk(now);
-            if let Some(idle) = &mut self.idle {
+            if let Some(idle) = &mut self.idle_watch {
                 idle.poll(now, &mut self.device);
             }
             // `receive` has written its packets. Commands and the device itself may have queued
@@ -333,7 +335,7 @@ impl PacketLoop {
         if self.timer.is_quiet() {
             self.device.refresh_timeout(now);
         }
-        let idle_check = self.idle.as_ref().map(IdleWatch::deadline);
+        let idle_check = self.idle_watch.as_ref().map(IdleWatch::deadline);
         let deadlines = [self.device.next_timeout(), self.tcp.next_timeout(), idle_check];
         let timeout = self.timer.prepare(now, deadlines.into_iter().flatten().min());
         let timeout = if self.bulk.is_empty() { timeout } else { Some(Timespec::default()) };
@@ -391,7 +393,7 @@ impl PacketLoop {
             return;
         }
         let used = tun::HEADROOM + packet.headers.length;
-        self.buffers.queued(now, &mut packet.buffer, used, self.bulk.len());
+        self.buffers.packet_queued(now, &mut packet.buffer, used, self.bulk.len());
         if let Err(packet) = self.bulk.push(now, packet) {
             self.device.dropped(DropReason::Backlog, 1);
             self.buffers.recycle(packet.buffer);
@@ -458,7 +460,7 @@ impl PacketLoop {
         let mut bytes = 0;
         while bytes < RECEIVE_BUDGET {
             let Some(udp) = &self.udp else { return };
-            let received = match udp.recv(socket, &mut self.received) {
+            let received = match udp.recv(socket, &mut self.receive_buffer) {
                 Ok(Some(received)) => received,
                 Ok(None) => return,
                 Err(error) => {
@@ -483,13 +485,13 @@ impl PacketLoop {
     /// Receives datagrams from the TCP connection with this epoll token, and writes their packets.
     fn receive_tcp(&mut self, now: Instant, token: u64) {
         let stream = Stream((token - connections::FIRST_TOKEN) as u32);
-        self.tcp.serve(now, &mut self.device, stream, &mut self.received);
+        self.tcp.serve(now, &mut self.device, stream, &mut self.receive_buffer);
         self.write(now);
     }
 
     /// Writes the packets that the device has queued to the TUN.
     fn write(&mut self, now: Instant) {
-        let mut failed = 0;
+        let mut failed_packets = 0;
         let mut resets = Vec::new();
         let must_reset = self.tun_down_since.is_some_and(|since| now >= since + RESET_AFTER);
         while let Some(packet) = self.device.poll_packet() {
@@ -499,7 +501,7 @@ impl PacketLoop {
             } else {
                 trace!(?written, "packet not written to the TUN");
                 self.tun_down_since.get_or_insert(now);
-                failed += packet.packets();
+                failed_packets += packet.packets();
                 if must_reset && let Some(reset) = packet.parts().next().and_then(reset::for_syn) {
                     resets.push(reset);
                 }
@@ -510,7 +512,7 @@ impl PacketLoop {
                 self.device.handle_tun(now, &VnetHeader::default(), &headers, &reset);
             }
         }
-        self.device.dropped(DropReason::TunWriteFailed, failed);
+        self.device.dropped(DropReason::TunWriteFailed, failed_packets);
     }
 
     // Commands.
@@ -519,7 +521,7 @@ impl PacketLoop {
     /// steady flow of commands cannot starve the packets.
     #[cold]
     fn run_commands(&mut self, now: Instant) {
-        if let Some(idle) = &mut self.idle {
+        if let Some(idle) = &mut self.idle_watch {
             idle.command_received(now);
         }
         let mut count = [0; 8];

@@ -23,7 +23,7 @@ pub(super) const QUIET_SLACK: Duration = Duration::from_millis(2);
 /// A timerfd, which becomes readable at the loop's next deadline.
 pub(super) struct Timer {
     fd: OwnedFd,
-    until: Option<Instant>,
+    deadline: Option<Instant>,
     window: Option<Window>,
 }
 
@@ -37,7 +37,7 @@ struct Window {
 impl Timer {
     pub(super) fn new() -> io::Result<Self> {
         let fd = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        Ok(Self { fd, until: None, window: None })
+        Ok(Self { fd, deadline: None, window: None })
     }
 
     /// Counts a round of the loop.
@@ -52,36 +52,37 @@ impl Timer {
         self.window.is_none_or(|window| window.rounds <= QUIET_ROUNDS)
     }
 
-    /// Arranges for the loop to wake up at `until`, and returns the timeout to pass to epoll.
+    /// Arranges for the loop to wake up at `deadline`, and returns the timeout to pass to epoll.
     ///
     /// Returns `None` if the timerfd wakes the loop instead, or if there is no deadline.
-    pub(super) fn prepare(&mut self, now: Instant, until: Option<Instant>) -> Option<Timespec> {
+    pub(super) fn prepare(&mut self, now: Instant, deadline: Option<Instant>) -> Option<Timespec> {
         // Before Linux 5.11, a timeout must fit into an int of milliseconds.
         if self.is_quiet()
-            && let Some(left) = until.map(|until| until.saturating_duration_since(now))
-            && left.as_secs() < 3600
+            && let Some(remaining) =
+                deadline.map(|deadline| deadline.saturating_duration_since(now))
+            && remaining.as_secs() < 3600
         {
             self.set(now, None);
-            return (left + QUIET_SLACK).try_into().ok();
+            return (remaining + QUIET_SLACK).try_into().ok();
         }
-        self.set(now, until);
+        self.set(now, deadline);
         None
     }
 
-    /// Arms the timerfd for `until`, or disarms it for `None`.
-    fn set(&mut self, now: Instant, until: Option<Instant>) {
-        if until == self.until {
+    /// Arms the timerfd for `deadline`, or disarms it for `None`.
+    fn set(&mut self, now: Instant, deadline: Option<Instant>) {
+        if deadline == self.deadline {
             return;
         }
         // A value of zero disarms the timerfd, so a deadline in the past becomes 1 ns. A deadline
         // that is too far away for the kernel also disarms the timerfd.
         let zero = Timespec::default();
-        let left =
-            until.map(|until| until.saturating_duration_since(now).max(Duration::from_nanos(1)));
-        let it_value = left.and_then(|left| left.try_into().ok()).unwrap_or(zero);
+        let remaining = deadline
+            .map(|deadline| deadline.saturating_duration_since(now).max(Duration::from_nanos(1)));
+        let it_value = remaining.and_then(|remaining| remaining.try_into().ok()).unwrap_or(zero);
         let time = Itimerspec { it_interval: zero, it_value };
         if time::timerfd_settime(&self.fd, TimerfdTimerFlags::empty(), &time).is_ok() {
-            self.until = until;
+            self.deadline = deadline;
         }
     }
 }
@@ -103,8 +104,8 @@ mod tests {
     fn timer_is_readable_from_its_last_time_on() {
         const HOUR: Duration = Duration::from_secs(3600);
         let (now, mut timer) = (Instant::now(), Timer::new().unwrap());
-        let mut is_readable = |until, wait: i64| {
-            timer.set(now, until);
+        let mut is_readable = |deadline, wait: i64| {
+            timer.set(now, deadline);
             let wait = Timespec { tv_sec: wait, tv_nsec: 0 };
             poll(&mut [PollFd::new(&timer, PollFlags::IN)], Some(&wait)).unwrap() == 1
         };

@@ -37,10 +37,10 @@ pub(in crate::packets) struct Connections {
     /// The deadline of each open connection, the earliest first.
     deadlines: BTreeSet<(Instant, Stream)>,
     /// Dialers that wait for the end of a connection. Dropping a sender wakes its task.
-    until_closed: Vec<oneshot::Sender<()>>,
+    dialers_awaiting_close: Vec<oneshot::Sender<()>>,
     /// Dialers that sleep as long as UDP works with their peer, and the peer has not connected.
-    until_needed: Vec<(PublicKey, oneshot::Sender<()>)>,
-    /// When `until_needed` was last checked; `None` if it is empty.
+    standby_dialers: Vec<(PublicKey, oneshot::Sender<()>)>,
+    /// When `standby_dialers` was last checked; `None` if it is empty.
     last_check: Option<Instant>,
 }
 
@@ -54,7 +54,7 @@ struct Connection {
     is_full: bool,
     /// Notifies the connection's task when it closes. The value is true if any datagram has
     /// arrived.
-    end: oneshot::Sender<bool>,
+    close_sender: oneshot::Sender<bool>,
 }
 
 impl Connections {
@@ -64,8 +64,8 @@ impl Connections {
             last_stream: 0,
             open: BTreeMap::new(),
             deadlines: BTreeSet::new(),
-            until_closed: Vec::new(),
-            until_needed: Vec::new(),
+            dialers_awaiting_close: Vec::new(),
+            standby_dialers: Vec::new(),
             last_check: None,
         }
     }
@@ -88,22 +88,24 @@ impl Connections {
         socket: TcpStream,
     ) -> oneshot::Receiver<bool> {
         let framed = Framed::new(socket);
-        let (end, ended) = oneshot::channel();
+        let (close_sender, close_receiver) = oneshot::channel();
         if let Err(error) = epoll::add(&*self.epoll, &framed, token(stream), EventFlags::IN) {
             debug!(%error, "cannot wait for a TCP connection");
-            return ended;
+            return close_receiver;
         }
         let deadline = now + framed.timeout();
         self.deadlines.insert((deadline, stream));
-        self.open
-            .insert(stream, Connection { framed, peer, endpoint, deadline, is_full: false, end });
+        self.open.insert(
+            stream,
+            Connection { framed, peer, endpoint, deadline, is_full: false, close_sender },
+        );
         let mut same_peer = self.open.iter().filter(|(_, connection)| connection.peer == peer);
         if let Some((&oldest, _)) = same_peer.next()
             && same_peer.count() >= MAX_PER_PEER
         {
             self.close(device, oldest, "the peer has too many");
         }
-        ended
+        close_receiver
     }
 
     /// Sends datagrams on a connection.
@@ -159,13 +161,13 @@ impl Connections {
         let _ = epoll::delete(&*self.epoll, &connection.framed);
         self.deadlines.remove(&(connection.deadline, stream));
         device.close_stream(stream);
-        let _ = connection.end.send(connection.framed.has_received());
-        self.until_closed.clear();
+        let _ = connection.close_sender.send(connection.framed.has_received());
+        self.dialers_awaiting_close.clear();
     }
 
     /// Wakes a dialer, by dropping its sender, when any connection closes.
     pub(in crate::packets) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
-        self.until_closed.push(dialer);
+        self.dialers_awaiting_close.push(dialer);
     }
 
     /// Wakes a dialer, by dropping its sender, when UDP fails with the peer or the peer connects.
@@ -175,7 +177,7 @@ impl Connections {
         peer: PublicKey,
         dialer: oneshot::Sender<()>,
     ) {
-        self.until_needed.push((peer, dialer));
+        self.standby_dialers.push((peer, dialer));
         self.last_check.get_or_insert(now);
     }
 
@@ -200,10 +202,10 @@ impl Connections {
             self.serve(now, device, stream, buffer);
         }
         if self.last_check.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
-            self.until_needed.retain(|(peer, dialer)| {
+            self.standby_dialers.retain(|(peer, dialer)| {
                 !dialer.is_closed() && device.is_up_by_udp(now, peer) && !device.has_stream(peer)
             });
-            self.last_check = (!self.until_needed.is_empty()).then_some(now);
+            self.last_check = (!self.standby_dialers.is_empty()).then_some(now);
         }
     }
 }

@@ -36,11 +36,11 @@ pub(super) struct Framed {
     /// The frames that have not been written to the socket yet.
     unsent: VecDeque<Batch>,
     /// The total number of datagrams in `unsent`.
-    queued: usize,
+    queued_datagrams: usize,
     /// The beginning of the next frame from the peer.
-    partial: Vec<u8>,
+    partial_frame: Vec<u8>,
     has_received: bool,
-    has_reported: bool,
+    has_received_report: bool,
 }
 
 /// Frames that were queued together.
@@ -55,10 +55,10 @@ impl Framed {
         Self {
             socket,
             unsent: VecDeque::new(),
-            queued: 0,
-            partial: Vec::new(),
+            queued_datagrams: 0,
+            partial_frame: Vec::new(),
             has_received: false,
-            has_reported: false,
+            has_received_report: false,
         }
     }
 
@@ -68,7 +68,7 @@ impl Framed {
     /// `WouldBlock` if the queue is full.
     pub(super) fn queue(&mut self, transmit: &Transmit<'_>, is_gossip: bool) -> io::Result<()> {
         let limit = if is_gossip { MAX_QUEUED } else { BUSY_THRESHOLD };
-        if self.queued >= limit {
+        if self.queued_datagrams >= limit {
             return Err(ErrorKind::WouldBlock.into());
         }
         let count = transmit.datagrams().len();
@@ -78,7 +78,7 @@ impl Framed {
             frames.extend_from_slice(datagram);
         }
         self.unsent.push_back(Batch { frames, count });
-        self.queued += count;
+        self.queued_datagrams += count;
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl Framed {
                 // After a write error, shut the socket down, so that the next read reports EOF.
                 Err(_) => _ = self.socket.shutdown(Shutdown::Both),
             }
-            self.queued -= *count;
+            self.queued_datagrams -= *count;
             self.unsent.pop_front();
         }
         false
@@ -114,21 +114,21 @@ impl Framed {
         if length == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        self.partial.extend_from_slice(buffer.get(..length).unwrap_or_default());
-        let mut complete = 0;
-        for datagram in split(&self.partial) {
-            complete += PREFIX_LEN + datagram.len();
+        self.partial_frame.extend_from_slice(buffer.get(..length).unwrap_or_default());
+        let mut consumed_len = 0;
+        for datagram in split(&self.partial_frame) {
+            consumed_len += PREFIX_LEN + datagram.len();
             self.has_received = true;
-            self.has_reported |= datagram.len() == REPORT_LEN;
+            self.has_received_report |= datagram.len() == REPORT_LEN;
             handle(datagram);
         }
-        self.partial.drain(..complete);
+        self.partial_frame.drain(..consumed_len);
         Ok(())
     }
 
     /// Returns the read timeout, after which a silent connection counts as dead.
     pub(super) fn timeout(&self) -> Duration {
-        if self.has_reported { READ_TIMEOUT } else { SETUP_TIMEOUT }
+        if self.has_received_report { READ_TIMEOUT } else { SETUP_TIMEOUT }
     }
 
     /// Returns true if a datagram has arrived.

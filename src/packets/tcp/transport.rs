@@ -127,20 +127,20 @@ pub async fn accepted(
         let Ok(Some(initiation)) = timeout_at(deadline, read_initiation(&mut socket)).await else {
             break;
         };
-        let Ok(offered) = socket.into_std() else { break };
+        let Ok(std_socket) = socket.into_std() else { break };
         let commands = packets.clone();
         let begin = move |PacketLoop { tcp, device, .. }: &mut PacketLoop, now| {
             let stream = tcp.next_stream();
             let endpoint = Endpoint { stream: Some(stream), ..Endpoint::from(address) };
             let Some(peer) = device.stream_accepted(now, endpoint, &initiation) else {
-                return Err(offered);
+                return Err(std_socket);
             };
-            let end = tcp.add(now, device, peer, (stream, endpoint), offered);
+            let end = tcp.add(now, device, peer, (stream, endpoint), std_socket);
             Ok(TcpConnection { packets: commands, stream, end })
         };
         match packets.run(begin).await?.map_err(TcpStream::from_std) {
             Ok(connection) => return Ok(Some(connection)),
-            Err(Ok(refused)) => socket = refused,
+            Err(Ok(returned_socket)) => socket = returned_socket,
             Err(Err(_)) => break,
         }
     }
