@@ -50,12 +50,12 @@ impl Headers {
     /// Reads the headers of an IPv4 or IPv6 packet. Returns `None` if it is truncated or not IP.
     #[inline]
     pub fn of(packet: &[u8]) -> Option<Self> {
-        let (mut headers, is_first) = match packet.first()? >> 4 {
+        let (mut headers, has_transport_header) = match packet.first()? >> 4 {
             4 => Self::v4(packet)?,
             6 => Self::v6(packet)?,
             _ => return None,
         };
-        if is_first
+        if has_transport_header
             && matches!(headers.protocol, TCP | UDP)
             && let Some([a, b, c, d]) = chunk(packet, headers.transport)
         {
@@ -101,21 +101,21 @@ impl Headers {
             is_fragment: false,
             ports: None,
         };
-        let mut is_first = true;
+        let mut has_transport_header = true;
         // Each extension header has at least 8 bytes, so the loop ends.
         while let Some([next, length, f0, f1]) = chunk(packet, headers.transport) {
             headers.transport += match headers.protocol {
                 HOP_BY_HOP | ROUTING | DESTINATION => (usize::from(length) + 1) * 8,
                 FRAGMENT => {
                     headers.is_fragment = true;
-                    is_first &= u16::from_be_bytes([f0, f1]) >> 3 == 0;
+                    has_transport_header &= u16::from_be_bytes([f0, f1]) >> 3 == 0;
                     8
                 }
                 _ => break,
             };
             headers.protocol = next;
         }
-        (headers.length <= packet.len()).then_some((headers, is_first))
+        (headers.length <= packet.len()).then_some((headers, has_transport_header))
     }
 
     /// Returns the data of a TCP segment or UDP datagram. The data is empty if the packet is

@@ -47,7 +47,7 @@ pub(crate) fn split_label(bytes: &[u8]) -> (&[u8], &[u8]) {
 
 /// Returns the datagram by which a member leaves the cluster: it declares itself dead.
 pub(crate) fn leave(label: &[u8], name: &[u8], incarnation: u32) -> Vec<u8> {
-    let name = string(name);
+    let name = encode_string(name);
     let incarnation = [&b"\xabIncarnation\xce"[..], &incarnation.to_be_bytes()].concat();
     [&label_header(label), &[DEAD, 0x83][..], &incarnation, b"\xa4Node", &name, b"\xa4From", &name]
         .concat()
@@ -55,11 +55,12 @@ pub(crate) fn leave(label: &[u8], name: &[u8], incarnation: u32) -> Vec<u8> {
 
 /// Returns a memberlist ping, which only the member with this name acknowledges.
 pub(crate) fn ping_request(label: &[u8], name: &[u8]) -> Vec<u8> {
-    [&label_header(label), &[PING, 0x82][..], b"\xa5SeqNo\x01\xa4Node", &string(name)].concat()
+    [&label_header(label), &[PING, 0x82][..], b"\xa5SeqNo\x01\xa4Node", &encode_string(name)]
+        .concat()
 }
 
 /// Encodes a string in its 16-bit form, which every version of MessagePack has.
-fn string(text: &[u8]) -> Vec<u8> {
+fn encode_string(text: &[u8]) -> Vec<u8> {
     [&[0xda][..], &(text.len() as u16).to_be_bytes(), text].concat()
 }
 

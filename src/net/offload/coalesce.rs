@@ -46,12 +46,12 @@ impl<'a> Joined<'a> {
 pub struct Joiner {
     offload: Offload,
     bytes: Vec<u8>,
-    used: usize,
+    used_len: usize,
     /// The ranges of `bytes` to write: for each group, its entire first packet and then the
     /// payloads of its other packets.
     parts: Vec<Range<usize>>,
     groups: Vec<Group>,
-    next: usize,
+    next_group: usize,
 }
 
 /// Consecutive packets of one flow, which are written to the TUN as one packet.
@@ -60,17 +60,17 @@ struct Group {
     headers: Headers,
     /// Offset of the first packet in the buffer, and of the payload in that packet.
     begin: usize,
-    payload: usize,
+    payload_offset: usize,
     /// Index of the first part, and the number of parts.
-    part: usize,
+    first_part: usize,
     packets: usize,
     /// Payload length of each packet but the last, which may be shorter.
-    size: usize,
+    segment_size: usize,
     length: usize,
     next_sequence: u32,
     /// True if the last packet has PSH.
-    is_pushed: bool,
-    is_open: bool,
+    has_psh: bool,
+    can_grow: bool,
 }
 
 impl Joiner {
@@ -82,11 +82,11 @@ impl Joiner {
     /// Returns a buffer for the next packet. [`Joiner::push`] queues it.
     #[inline]
     pub fn reserve(&mut self, length: usize) -> &mut [u8] {
-        let end = self.used + length;
+        let end = self.used_len + length;
         if self.bytes.len() < end {
             self.bytes.resize(end, 0);
         }
-        self.bytes.get_mut(self.used..end).unwrap_or_default()
+        self.bytes.get_mut(self.used_len..end).unwrap_or_default()
     }
 
     /// Queues a copy of a packet that was generated locally. Ignores it if it is not an IP packet.
@@ -102,48 +102,49 @@ impl Joiner {
     /// The kernel does not verify the checksum of a joined packet. Poly1305 has already shown that
     /// the packet was not changed between the peer and this machine.
     pub fn push(&mut self, headers: &Headers) {
-        let begin = self.used;
-        self.used = (begin + headers.length).min(self.bytes.len());
-        let packet = self.bytes.get(begin..self.used).unwrap_or_default();
-        let payload = self
+        let begin = self.used_len;
+        self.used_len = (begin + headers.length).min(self.bytes.len());
+        let packet = self.bytes.get(begin..self.used_len).unwrap_or_default();
+        let payload_offset = self
             .offload
             .can_join(headers)
             .then(|| joinable_payload_offset(headers, packet))
             .flatten();
-        if let Some(payload) = payload
+        if let Some(payload_offset) = payload_offset
             && let Some(group) = self.groups.last_mut()
             && let Some(first) = self.bytes.get(group.begin..)
-            && group.accepts(headers, packet, payload, first)
+            && group.accepts(headers, packet, payload_offset, first)
         {
-            group.extend(packet, payload, headers);
-            return self.parts.push(begin + payload..self.used);
+            group.extend(packet, payload_offset, headers);
+            return self.parts.push(begin + payload_offset..self.used_len);
         }
         self.groups.push(Group {
             headers: *headers,
             begin,
-            payload: payload.unwrap_or(headers.length),
-            part: self.parts.len(),
+            payload_offset: payload_offset.unwrap_or(headers.length),
+            first_part: self.parts.len(),
             packets: 1,
-            size: payload.map_or(0, |payload| headers.length - payload),
+            segment_size: payload_offset
+                .map_or(0, |payload_offset| headers.length - payload_offset),
             length: headers.length,
             next_sequence: sequence(packet, headers)
-                .wrapping_add((headers.length - payload.unwrap_or(headers.length)) as u32),
-            is_pushed: false,
-            is_open: payload.is_some() && !is_pushed(packet, headers),
+                .wrapping_add((headers.length - payload_offset.unwrap_or(headers.length)) as u32),
+            has_psh: false,
+            can_grow: payload_offset.is_some() && !has_psh(packet, headers),
         });
-        self.parts.push(begin..self.used);
+        self.parts.push(begin..self.used_len);
     }
 
     /// Returns the next packet to write. Once the queue is empty, resets the buffer for reuse.
     pub fn poll(&mut self) -> Option<Joined<'_>> {
-        let Some(group) = self.groups.get(self.next) else {
-            self.used = 0;
-            self.next = 0;
+        let Some(group) = self.groups.get(self.next_group) else {
+            self.used_len = 0;
+            self.next_group = 0;
             self.parts.clear();
             self.groups.clear();
             return None;
         };
-        self.next += 1;
+        self.next_group += 1;
         let header = match group.packets {
             1 => None,
             _ => self.bytes.get_mut(group.begin..).and_then(|first| group.write_headers(first)),
@@ -151,7 +152,10 @@ impl Joiner {
         Some(Joined {
             header: header.unwrap_or_default(),
             bytes: &self.bytes,
-            parts: self.parts.get(group.part..group.part + group.packets).unwrap_or_default(),
+            parts: self
+                .parts
+                .get(group.first_part..group.first_part + group.packets)
+                .unwrap_or_default(),
         })
     }
 }
@@ -159,8 +163,14 @@ impl Joiner {
 impl Group {
     /// Returns true if a packet continues the group. `first` begins with the group's first packet.
     #[inline]
-    fn accepts(&self, headers: &Headers, packet: &[u8], payload: usize, first: &[u8]) -> bool {
-        let length = headers.length - payload;
+    fn accepts(
+        &self,
+        headers: &Headers,
+        packet: &[u8],
+        payload_offset: usize,
+        first: &[u8],
+    ) -> bool {
+        let length = headers.length - payload_offset;
         let transport = headers.transport;
         let pair = Pair(packet, first);
         let has_same_ip_header = if headers.source.is_ipv4() {
@@ -175,11 +185,11 @@ impl Group {
                 && pair.is_equal::<5>(transport + 8)
                 && pair.is_equal::<2>(transport + 14)
                 && pair.is_equal::<2>(transport + 18)
-                && (5..(payload - transport) / 4)
+                && (5..(payload_offset - transport) / 4)
                     .all(|word| pair.is_equal::<4>(transport + 4 * word));
-        self.is_open
+        self.can_grow
             && self.packets < MAX_PACKETS
-            && length <= self.size
+            && length <= self.segment_size
             && self.length + length <= MAX_LENGTH
             && has_same_ip_header
             && pair.is_equal::<4>(transport)
@@ -187,13 +197,13 @@ impl Group {
     }
 
     #[inline]
-    fn extend(&mut self, packet: &[u8], payload: usize, headers: &Headers) {
-        let length = headers.length - payload;
+    fn extend(&mut self, packet: &[u8], payload_offset: usize, headers: &Headers) {
+        let length = headers.length - payload_offset;
         self.packets += 1;
         self.length += length;
         self.next_sequence = self.next_sequence.wrapping_add(length as u32);
-        self.is_pushed = is_pushed(packet, headers);
-        self.is_open = length == self.size && !self.is_pushed;
+        self.has_psh = has_psh(packet, headers);
+        self.can_grow = length == self.segment_size && !self.has_psh;
     }
 
     /// Rewrites the first packet's headers so that they describe the joined packet.
@@ -213,7 +223,8 @@ impl Group {
         };
         // The kernel computes the checksum of each segment, starting from the sum of the
         // pseudo-header.
-        let pseudo = fold(sum(addresses) + u64::from(protocol) + u64::from(length)).to_be_bytes();
+        let pseudo_header_sum =
+            fold(sum(addresses) + u64::from(protocol) + u64::from(length)).to_be_bytes();
         let (gso_type, csum_offset) = match (protocol, self.headers.source.is_ipv4()) {
             (UDP, _) => (GSO_UDP_L4, 6),
             (_, true) => (GSO_TCPV4, 16),
@@ -221,15 +232,15 @@ impl Group {
         };
         if protocol == UDP {
             rest.get_mut(4..6)?.copy_from_slice(&length.to_be_bytes());
-        } else if self.is_pushed {
+        } else if self.has_psh {
             *rest.get_mut(13)? |= PSH;
         }
-        rest.get_mut(csum_offset..csum_offset + 2)?.copy_from_slice(&pseudo);
+        rest.get_mut(csum_offset..csum_offset + 2)?.copy_from_slice(&pseudo_header_sum);
         Some(VnetHeader {
             flags: NEEDS_CSUM,
             gso_type,
-            hdr_len: self.payload as u16,
-            gso_size: self.size as u16,
+            hdr_len: self.payload_offset as u16,
+            gso_size: self.segment_size as u16,
             csum_start: transport as u16,
             csum_offset: csum_offset as u16,
         })
@@ -276,12 +287,12 @@ fn joinable_payload_offset(headers: &Headers, packet: &[u8]) -> Option<usize> {
         let is_plain = flags & !PSH == ACK && offset & 15 == 0;
         is_plain.then_some(usize::from(offset >> 4) * 4).filter(|length| *length >= 20)
     };
-    Some(headers.transport + length?).filter(|payload| *payload < headers.length)
+    Some(headers.transport + length?).filter(|payload_offset| *payload_offset < headers.length)
 }
 
 /// Returns true for a TCP segment with PSH. Its data must be delivered at once, so no further
 /// segment is appended to it.
-fn is_pushed(packet: &[u8], headers: &Headers) -> bool {
+fn has_psh(packet: &[u8], headers: &Headers) -> bool {
     let flags = packet.get(headers.transport + 13);
     headers.protocol == TCP && flags.is_some_and(|flags| flags & PSH != 0)
 }

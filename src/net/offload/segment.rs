@@ -26,14 +26,14 @@ pub struct Segments<'a> {
     /// Offset of the transport header.
     transport: usize,
     /// Offset of the payload.
-    payload: usize,
+    payload_offset: usize,
     /// Payload length of each segment but the last, which may be shorter.
     size: usize,
     /// Offset of the checksum to complete; `None` if it is complete.
     checksum: Option<usize>,
     /// The number of payload bytes that earlier segments have carried; `None` after the last
     /// segment.
-    done: Option<usize>,
+    consumed_len: Option<usize>,
 }
 
 impl<'a> Segments<'a> {
@@ -57,10 +57,10 @@ impl<'a> Segments<'a> {
             packet,
             protocol: headers.protocol,
             transport,
-            payload: 0,
+            payload_offset: 0,
             size: packet.len(),
             checksum,
-            done: Some(0),
+            consumed_len: Some(0),
         };
         if offload.gso_type == GSO_NONE {
             return Ok(unsegmented);
@@ -71,36 +71,36 @@ impl<'a> Segments<'a> {
             (GSO_UDP_L4, UDP) => (Some(8), 6),
             _ => return Err(Unusable),
         };
-        let payload = transport + length.ok_or(Unusable)?;
+        let payload_offset = transport + length.ok_or(Unusable)?;
         let is_consistent = headers.transport == transport
             && !headers.is_fragment
             && checksum == Some(transport + checksum_offset)
             && offload.gso_size > 0
-            && payload <= packet.len();
-        let large = Self { payload, size: offload.gso_size.into(), ..unsegmented };
+            && payload_offset <= packet.len();
+        let large = Self { payload_offset, size: offload.gso_size.into(), ..unsegmented };
         is_consistent.then_some(large).ok_or(Unusable)
     }
 
     /// Writes the next segment to `out`, and returns its length. Returns `None` after the last one,
     /// or if `out` is too short.
     pub fn next(&mut self, out: &mut [u8]) -> Option<usize> {
-        let begin = self.done.take()?;
-        let rest = self.packet.get(self.payload + begin..)?;
+        let begin = self.consumed_len.take()?;
+        let rest = self.packet.get(self.payload_offset + begin..)?;
         let payload = rest.get(..self.size).unwrap_or(rest);
-        let length = self.payload + payload.len();
+        let length = self.payload_offset + payload.len();
         let segment = out.get_mut(..length)?;
         // Sum the payload before copying it. A packet that was queued is no longer in the CPU
         // cache, and the additions can run while the CPU waits for memory.
-        let covered = payload.get(self.transport.saturating_sub(self.payload)..);
-        let payload_sum = self.checksum.and(covered).map_or(0, sum);
-        let (headers, payload_out) = segment.split_at_mut_checked(self.payload)?;
-        headers.copy_from_slice(self.packet.get(..self.payload)?);
+        let checksummed_payload = payload.get(self.transport.saturating_sub(self.payload_offset)..);
+        let payload_sum = self.checksum.and(checksummed_payload).map_or(0, sum);
+        let (headers, payload_out) = segment.split_at_mut_checked(self.payload_offset)?;
+        headers.copy_from_slice(self.packet.get(..self.payload_offset)?);
         payload_out.copy_from_slice(payload);
         let is_last = payload.len() == rest.len();
         if !is_last {
-            self.done = Some(begin + self.size);
+            self.consumed_len = Some(begin + self.size);
         }
-        if self.payload > 0 {
+        if self.payload_offset > 0 {
             self.write_headers(segment, begin, is_last)?;
         }
         if let Some(at) = self.checksum {
@@ -110,8 +110,8 @@ impl<'a> Segments<'a> {
             let (before, after) = (self.packet.len(), segment.len());
             let length = u64::from(!fold((before - self.transport) as u64))
                 + (after - self.transport) as u64;
-            let length = if self.payload > 0 { length } else { 0 };
-            let header_sum = segment.get(self.transport..self.payload).map_or(0, sum);
+            let length = if self.payload_offset > 0 { length } else { 0 };
+            let header_sum = segment.get(self.transport..self.payload_offset).map_or(0, sum);
             let checksum = !fold(length + header_sum + payload_sum);
             // Write a checksum of 0 as 0xffff, because in UDP 0 means "no checksum" (RFC 768).
             // Other protocols treat the two values as equal.
@@ -123,7 +123,7 @@ impl<'a> Segments<'a> {
 
     /// Returns true after the last segment.
     pub(crate) fn is_done(&self) -> bool {
-        self.done.is_none()
+        self.consumed_len.is_none()
     }
 
     /// Updates lengths, identification, sequence number and flags in the headers of a segment.
