@@ -87,7 +87,7 @@ impl Request {
             "NetworkDriver.GetCapabilities" => Self::Capabilities,
             "IpamDriver.GetDefaultAddressSpaces" => Self::AddressSpaces,
             "IpamDriver.RequestPool" => {
-                let subnet = value::<IpNet>(&text("/Pool"))?;
+                let subnet = parse_optional::<IpNet>(&text("/Pool"))?;
                 Self::Pool {
                     subnet,
                     has_range: !text("/SubPool").is_empty(),
@@ -98,7 +98,7 @@ impl Request {
                 }
             }
             "IpamDriver.RequestAddress" => Self::Address {
-                wanted: value(&text("/Address"))?,
+                wanted: parse_optional(&text("/Address"))?,
                 is_ipv6: text("/PoolID") == IPV6_POOL,
             },
             "NetworkDriver.CreateNetwork" => {
@@ -109,7 +109,7 @@ impl Request {
             }
             "NetworkDriver.CreateEndpoint" => {
                 let addresses = ["/Interface/Address", "/Interface/AddressIPv6"];
-                let addresses = addresses.map(|field| value(&text(field)));
+                let addresses = addresses.map(|field| parse_optional(&text(field)));
                 Self::CreateEndpoint(NewEndpoint {
                     network: text("/NetworkID"),
                     endpoint: text("/EndpointID"),
@@ -149,7 +149,7 @@ impl Request {
 }
 
 /// Parses a value. Returns `None` for an empty string.
-fn value<T: FromStr>(text: &str) -> Result<Option<T>, String> {
+fn parse_optional<T: FromStr>(text: &str) -> Result<Option<T>, String> {
     let parsed = (!text.is_empty()).then(|| text.parse());
     parsed.transpose().map_err(|_| format!("{text:?} is not an IP address"))
 }

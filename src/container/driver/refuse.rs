@@ -26,7 +26,7 @@ pub async fn refuse(socket: UnixListener, why: &str) {
         Err(error) => return warn!(%error, "cannot answer Docker"),
     };
     let (call, mut calls) = mpsc::channel::<Call>(16);
-    let (accepting, shutdown) = oneshot::channel();
+    let (accept_guard, shutdown) = oneshot::channel();
     let respond = async {
         while let Some(Call { request, reply }) = calls.recv().await {
             let _ = reply.send(match request {
@@ -41,7 +41,7 @@ pub async fn refuse(socket: UnixListener, why: &str) {
     };
     let stop_accepting = async {
         sleep(REFUSAL_PERIOD).await;
-        drop(accepting);
+        drop(accept_guard);
     };
     let served = async { tokio::join!(server.serve(call, shutdown), respond, stop_accepting) };
     let _ = timeout(REFUSAL_PERIOD + DRAIN_TIMEOUT, served).await;

@@ -67,12 +67,12 @@ pub enum Absent {
 }
 
 impl Absent {
-    /// Returns true if this reason for a missing container should be reported to the parent. `last`
-    /// is the reason from the previous poll, and `reported` is the reason that was last reported.
+    /// Returns true if this reason for a missing container should be reported to the parent.
+    /// `last_reason` is from the previous poll, and `reported_reason` was the last one reported.
     ///
     /// A new reason is reported once two polls in a row have found it. Docker's errors can contain
     /// a number that changes each time, so errors that differ only in numbers count as one reason.
-    fn should_report(&self, last: Option<&Self>, reported: Option<&Self>) -> bool {
+    fn should_report(&self, last_reason: Option<&Self>, reported_reason: Option<&Self>) -> bool {
         let words = |reason: &Self| {
             let text = reason.to_string();
             let words =
@@ -81,8 +81,8 @@ impl Absent {
         };
         let is_similar =
             |reason: Option<&Self>| reason.is_some_and(|reason| words(reason) == words(self));
-        let is_stable = last == Some(self) && reported != Some(self);
-        is_stable || is_similar(last) && !is_similar(reported)
+        let is_stable = last_reason == Some(self) && reported_reason != Some(self);
+        is_stable || is_similar(last_reason) && !is_similar(reported_reason)
     }
 }
 
@@ -182,32 +182,34 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
         let fds: Vec<_> = process.iter().map(|process| process.as_fd()).collect();
         fd_passing::send(&parent, &serde_json::to_vec(state)?, &fds)
     };
-    let mut last = None;
-    let mut reported = None;
+    let mut last_reason = None;
+    let mut reported_reason = None;
     let mut backoff = Backoff::new();
     let mut is_first = true;
     loop {
         match find(container, FOLLOW_TIMEOUT) {
             Ok(process) => {
                 report(&Ok(process.number()), Some(&process))?;
-                last = None;
-                reported = None;
+                last_reason = None;
+                reported_reason = None;
                 backoff = Backoff::new();
                 process.wait_for_end()?;
             }
             Err(absent) => {
                 // After the first poll, report a reason only if it repeats. That keeps the
                 // transient reasons during a restart out of the log.
-                if is_first || absent.should_report(last.as_ref(), reported.as_ref()) {
+                if is_first || absent.should_report(last_reason.as_ref(), reported_reason.as_ref())
+                {
                     report(&Err(&absent), None)?;
-                    reported = Some(absent.clone());
+                    reported_reason = Some(absent.clone());
                 }
                 // Subscribe to Docker's events only if the container stays down for two polls. A
                 // mere restart is over by then.
-                if matches!(absent, Absent::NotRunning(_)) && last.as_ref() == Some(&absent) {
+                if matches!(absent, Absent::NotRunning(_)) && last_reason.as_ref() == Some(&absent)
+                {
                     backoff.subscribe(container);
                 }
-                last = Some(absent);
+                last_reason = Some(absent);
             }
         }
         is_first = false;
@@ -295,7 +297,7 @@ impl<'a> Docker<'a> {
     }
 
     fn init_pid(&self, which: &Selector) -> Result<i32, Absent> {
-        let (name, missing) = match which {
+        let (name, missing_reason) = match which {
             Selector::Name(name) if which.compose_service().is_none() => {
                 let fix = "create it, or run `hushwire attach` with its name from `docker ps`";
                 (name.clone(), format!("there is no container {name}; {fix}"))
@@ -303,7 +305,8 @@ impl<'a> Docker<'a> {
             _ => (self.only_match(which)?, not_running(which)),
         };
         let inspected = self.get::<InspectResponse>(&format!("/containers/{name}/json"))?;
-        let InspectResponse { name, state } = inspected.ok_or(Absent::NotRunning(missing))?;
+        let InspectResponse { name, state } =
+            inspected.ok_or(Absent::NotRunning(missing_reason))?;
 
         match state {
             State { running: true, pid: pid @ 1.., .. } => Ok(pid),

@@ -30,7 +30,7 @@ pub const LOST: &str =
 pub struct Driver {
     /// The IDs of the endpoints that have an IPv6 address. There can be several, because Docker
     /// creates the endpoints of containers that start together before it joins the first.
-    with_ipv6: BTreeSet<String>,
+    ipv6_endpoints: BTreeSet<String>,
 }
 
 /// The JSON response to a request, and the change that must precede it.
@@ -69,7 +69,7 @@ impl Driver {
                 check_endpoint(&new, config)?;
                 refuse_second_container(&new.endpoint, config, present)?;
                 if new.addresses.iter().any(|address| address.addr().is_ipv6()) {
-                    self.with_ipv6.insert(new.endpoint);
+                    self.ipv6_endpoints.insert(new.endpoint);
                 }
                 json!({})
             }
@@ -99,7 +99,7 @@ impl Driver {
 
     /// Forgets an endpoint. `is_present` is true if its container has the interface.
     fn release(&mut self, endpoint: &str, is_present: bool) -> Step {
-        self.with_ipv6.remove(endpoint);
+        self.ipv6_endpoints.remove(endpoint);
         match is_present {
             true => Step::Detach(json!({})),
             false => Step::Answer(json!({})),
@@ -125,7 +125,7 @@ impl Driver {
         // Otherwise Docker disables IPv6 in the container, and fails to add the routes. For an
         // endpoint that an earlier worker created, we do not know its addresses, so the parent adds
         // the routes instead.
-        let has_ipv6 = self.with_ipv6.contains(&id);
+        let has_ipv6 = self.ipv6_endpoints.contains(&id);
         let routes = config.peers.iter().flat_map(|peer| &peer.allowed_ips);
         let routes = routes.filter(|route| has_ipv6 || route.addr().is_ipv4());
         let routes: Vec<_> = routes
