@@ -62,7 +62,7 @@ pub(super) struct Active {
     current: Generation,
     shares_netns: bool,
     /// The worker's summary of its peers. Empty until packets can pass.
-    summary: String,
+    peer_summary: String,
     /// True once the tunnel has become ready with the current configuration.
     has_been_ready: bool,
     /// The first line of the reason why the last reload was refused.
@@ -70,12 +70,12 @@ pub(super) struct Active {
     /// Why this configuration could not be saved as the last good one.
     save_problem: Option<String>,
     conflicts: Conflicts,
-    scans: ScanSchedule,
+    scan_schedule: ScanSchedule,
     /// The conflicts with other interfaces' addresses and routes, cached until the next
     /// reconciliation.
     route_conflicts: Option<RouteConflicts>,
-    member: MemberWatch,
-    exit: ExitWatch,
+    member_watch: MemberWatch,
+    exit_watch: ExitWatch,
     exposure: Exposure,
     /// True if the last poll could not get the list of sockets from the kernel.
     lacks_socket_list: bool,
@@ -94,15 +94,15 @@ impl Active {
             overlay,
             current,
             shares_netns,
-            summary: String::new(),
+            peer_summary: String::new(),
             has_been_ready: false,
             reload_error: None,
             save_problem: None,
             conflicts: Conflicts::default(),
-            scans: ScanSchedule::default(),
+            scan_schedule: ScanSchedule::default(),
             route_conflicts: None,
-            member: MemberWatch::default(),
-            exit: ExitWatch::default(),
+            member_watch: MemberWatch::default(),
+            exit_watch: ExitWatch::default(),
             exposure: Exposure::new(deployment.clone()),
             lacks_socket_list: false,
         };
@@ -170,7 +170,7 @@ impl Active {
         if is_reload {
             self.reload_error = None;
         }
-        self.summary.clear();
+        self.peer_summary.clear();
         self.has_been_ready = false;
 
         let previous = std::mem::replace(&mut self.current, next);
@@ -201,9 +201,9 @@ impl Active {
         worker.send(&ToWorker::Serve { sockets, heartbeat: service.ping_interval() }, &fds);
 
         self.worker = Some(worker);
-        self.exit.worker_replaced();
+        self.exit_watch.worker_replaced();
         self.publish(parent);
-        if let Some(time) = self.member.joining_for() {
+        if let Some(time) = self.member_watch.joining_for() {
             self.send(&ToWorker::AlertmanagerStarted(time));
         }
         if let Some(worker) = &self.worker {
@@ -223,7 +223,7 @@ impl Active {
     /// Routes the addresses of removed machines into the interface. This is needed only while an
     /// Alertmanager is running, because it may remember those machines.
     pub(super) fn route_removed(&mut self, addresses: BTreeSet<IpNet>) {
-        let is_needed = self.member.is_running();
+        let is_needed = self.member_watch.is_running();
         self.overlay.set_extra_routes(if is_needed { addresses } else { BTreeSet::new() });
     }
 
@@ -237,13 +237,13 @@ impl Active {
         if let Some(blocked) = blocked {
             self.overlay.set_routes(usable_routes(self.config(), self.overlay.reconciler().tun()));
             self.overlay.set_blocked(blocked);
-            self.scans.on_host_change();
+            self.scan_schedule.on_host_change();
         }
 
         let pass = self.overlay.reconcile(service, self.worker.as_ref());
         self.route_conflicts = None;
         if pass.has_come_up {
-            self.scans.invalidate();
+            self.scan_schedule.invalidate();
         }
         pass
     }
@@ -294,16 +294,16 @@ impl Active {
         let may_start_outside = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
-        let needs_polls = may_start_outside || self.exit.needs_polls(self.has_member());
+        let needs_polls = may_start_outside || self.exit_watch.needs_polls(self.has_member());
 
         (is_up && has_responsive_worker && self.sockets().are_all_open() && !needs_polls)
-            .then(|| self.scans.next_scan())
+            .then(|| self.scan_schedule.next_scan())
     }
 
     /// Polls Alertmanager's sockets, updates the rules of `strict`, and tells the worker if
     /// Alertmanager has started or exited.
     pub(super) fn poll_alertmanager(&mut self) {
-        let polled = monotonic();
+        let polled_at = monotonic();
         let port = self.config().gossip_port();
         let member = self.config().own_address().map(|own| SocketAddr::new(own, port));
 
@@ -316,7 +316,8 @@ impl Active {
 
         let member_sockets = there.as_ref().unwrap_or(&here).as_ref();
         if let Some(member) = member
-            && let Some(message) = self.exit.update(reconciler, member, member_sockets, polled)
+            && let Some(message) =
+                self.exit_watch.update(reconciler, member, member_sockets, polled_at)
         {
             self.send(&message);
         }
@@ -340,14 +341,14 @@ impl Active {
             self.overlay.set_strict(rules);
         }
         if self.exposure.warning() != before {
-            self.scans.invalidate();
+            self.scan_schedule.invalidate();
         }
     }
 
     /// Tells the worker and the firewall if the member's address has a new listener.
     fn announce_start(&mut self, member: SocketAddr, observed: &NamespaceSockets) {
         let listeners = observed.in_interface_netns().accepting(member);
-        if self.member.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
+        if self.member_watch.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
             self.send(&ToWorker::AlertmanagerStarted(Duration::ZERO));
             self.overlay.reconciler().in_interface_namespace(|| JoinSignal::Watching.send(member));
         }
@@ -355,28 +356,28 @@ impl Active {
 
     /// Returns true if the gossip port had a listener at the last poll.
     pub(super) fn has_member(&self) -> bool {
-        self.member.is_running()
+        self.member_watch.is_running()
     }
 
     pub(super) fn is_conflict_scan_due(&self) -> bool {
-        self.scans.is_scan_due()
+        self.scan_schedule.is_scan_due()
     }
 
-    /// Scans for conflicts with other software. `unblocked` are the reasons why overlay networks
-    /// are not blocked.
-    pub(super) fn scan_conflicts(&mut self, unblocked: &[Warning]) {
+    /// Scans for conflicts with other software. `open_network_warnings` are the reasons why
+    /// overlay networks are not blocked.
+    pub(super) fn scan_conflicts(&mut self, open_network_warnings: &[Warning]) {
         let Generation { config, sockets, .. } = &self.current;
         let RouteConflicts { overlaps, misrouted } =
             self.route_conflicts.get_or_insert_with(|| RouteConflicts::find(config, &self.overlay));
 
-        let mut found = [overlaps, unblocked].concat();
+        let mut found = [overlaps, open_network_warnings].concat();
         found.extend(describe_misrouted(misrouted, &config.interface.name));
         found.extend(sockets.problems());
         if self.lacks_socket_list && config.interface.has_alertmanager {
             found.push(Warning::no_socket_list());
         }
 
-        let has_strays = self.member.update_strays(self.overlay.reconciler().strays());
+        let has_strays = self.member_watch.update_strays(self.overlay.reconciler().strays());
         let exposure = match has_strays && config.is_strict() {
             true => self.exposure.warning_after_refused_gossip(),
             false => self.exposure.warning(),
@@ -388,11 +389,11 @@ impl Active {
         );
 
         self.conflicts.update(found, misrouted);
-        self.scans.on_scan();
+        self.scan_schedule.on_scan();
     }
 
-    pub(super) fn set_summary(&mut self, summary: String) {
-        self.summary = summary;
+    pub(super) fn set_summary(&mut self, peer_summary: String) {
+        self.peer_summary = peer_summary;
     }
 
     /// Reports the status to the service manager. hushwire counts as ready once the worker is
@@ -401,7 +402,7 @@ impl Active {
     /// Returns true the first time that this configuration becomes ready.
     pub(super) fn report(&mut self, service: &mut Service, is_being_replaced: bool) -> bool {
         let may_be_ready = self.overlay.status().may_report_ready || service.has_started();
-        if self.summary.is_empty() || is_being_replaced || !may_be_ready {
+        if self.peer_summary.is_empty() || is_being_replaced || !may_be_ready {
             service.status(self.status_line());
             return false;
         }
@@ -455,7 +456,7 @@ impl Active {
                 loaded: loaded.loaded_at(),
             },
             warnings: self.conflicts.warnings().to_vec(),
-            has_member: self.member.is_running(),
+            has_member: self.member_watch.is_running(),
             container: self.overlay.container().cloned(),
         });
     }
@@ -463,7 +464,7 @@ impl Active {
     /// Returns the status line for the service manager.
     fn status_line(&self) -> String {
         let name = &self.config().interface.name;
-        let peers = if self.summary.is_empty() { "starting" } else { &self.summary };
+        let peers = if self.peer_summary.is_empty() { "starting" } else { &self.peer_summary };
         let detail = &self.overlay.status().detail;
         let separator = if detail.is_empty() { "" } else { "; " };
         let refused =

@@ -28,13 +28,14 @@ pub(super) struct ExitWatch {
     is_worker_informed: bool,
     /// True if the gossip port had a UDP socket at the last poll. The kernel notifies us when such
     /// a socket closes, so no polling is needed then.
-    has_udp: bool,
+    has_udp_socket: bool,
     /// The monotonic time of the first poll that found the port closed.
     closed_at: Option<Duration>,
 }
 
 impl ExitWatch {
-    /// Returns the message for the worker after a poll of the gossip port, which began at `polled`.
+    /// Returns the message for the worker after a poll of the gossip port, which began at
+    /// `polled_at`.
     ///
     /// `sockets` are those in the interface's namespace; `None` if they could not be listed.
     pub(super) fn update(
@@ -42,7 +43,7 @@ impl ExitWatch {
         reconciler: &Reconciler,
         address: SocketAddr,
         sockets: Option<&Sockets>,
-        polled: Duration,
+        polled_at: Duration,
     ) -> Option<ToWorker> {
         let has_stopped = match reconciler.place() {
             NetnsTarget::Nowhere | NetnsTarget::Absent(_) => true,
@@ -53,15 +54,15 @@ impl ExitWatch {
         let sockets = if has_stopped { &no_sockets } else { sockets? };
 
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
-        self.has_udp = sockets.udp.iter().any(|socket| accepts(socket.address, address));
+        self.has_udp_socket = sockets.udp.iter().any(|socket| accepts(socket.address, address));
 
         // Require the UDP socket to be gone too. The kernel's list of TCP listeners can skip an
         // entry while other listeners are opened or closed.
-        let has_exited = listeners.is_empty() && !self.has_udp && !self.listeners.is_empty();
-        self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled));
+        let has_exited = listeners.is_empty() && !self.has_udp_socket && !self.listeners.is_empty();
+        self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled_at));
         if listeners.is_empty() {
             let is_wanted = has_exited && !self.is_leave_disabled;
-            return is_wanted.then_some(ToWorker::GossipPortClosed(polled));
+            return is_wanted.then_some(ToWorker::GossipPortClosed(polled_at));
         }
 
         if listeners != self.listeners {
@@ -80,7 +81,7 @@ impl ExitWatch {
     /// Returns true if the parent must keep polling: either no event would report the running
     /// member's exit, or the leave message is still being repeated.
     pub(super) fn needs_polls(&self, is_running: bool) -> bool {
-        is_running && !self.has_udp
+        is_running && !self.has_udp_socket
             || self.closed_at.is_some_and(|at| monotonic() < at + REPEAT_PERIOD)
     }
 

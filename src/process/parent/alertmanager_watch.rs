@@ -19,7 +19,7 @@ pub(super) struct MemberWatch {
     last_start: Option<Instant>,
     /// The firewall's count of stray datagrams (to members outside the overlay) at the last poll,
     /// and when the count last increased.
-    strays: Option<u64>,
+    stray_count: Option<u64>,
     last_stray: Option<Instant>,
 }
 
@@ -33,7 +33,7 @@ impl MemberWatch {
         if is_new {
             self.last_start = Some(Instant::now());
             // Reset the count of stray datagrams, because the previous Alertmanager sent them.
-            self.strays = None;
+            self.stray_count = None;
             self.last_stray = None;
         }
         is_new
@@ -51,7 +51,7 @@ impl MemberWatch {
 
     /// Records the count of stray datagrams. Returns true if it has increased recently.
     pub(super) fn update_strays(&mut self, count: u64) -> bool {
-        if self.strays.replace(count).is_some_and(|before| count > before) {
+        if self.stray_count.replace(count).is_some_and(|before| count > before) {
             self.last_stray = Some(Instant::now());
         }
         self.last_stray.is_some_and(|last| last.elapsed() < STRAY_TTL)

@@ -29,7 +29,7 @@ pub(super) struct Child {
     watchdog: AsyncFd<OwnedFd>,
     silence: Silence,
     /// The last state that was sent to the worker.
-    published: Option<State>,
+    published_state: Option<State>,
 }
 
 /// How long the worker has been unresponsive, excluding time in which the parent did not run
@@ -79,13 +79,14 @@ impl Child {
         // Have the kernel kill the worker when the parent exits. A worker normally exits by itself
         // then, but a suspended worker would hold the control socket and block the next hushwire.
         let process = kill_on_parent_exit(&mut command).spawn()?;
-        let worker = Self { process, link, watchdog, silence: Silence::default(), published: None };
+        let worker =
+            Self { process, link, watchdog, silence: Silence::default(), published_state: None };
 
         let mut file = File::from(rustix::fs::memfd_create("configuration", MemfdFlags::CLOEXEC)?);
         file.write_all(loaded.text().as_bytes())?;
         let path = std::path::absolute(config)?;
         let start = ToWorker::Start { path, revoked: loaded.revoked().clone() };
-        worker.link.send(&start, &[file.as_fd(), endpoints.as_fd(), loaded.settings()?])?;
+        worker.link.send(&start, &[file.as_fd(), endpoints.as_fd(), loaded.settings_file()?])?;
         Ok(worker)
     }
 
@@ -144,10 +145,10 @@ impl Child {
 
     /// Sends the state of the machine, if it has changed.
     pub(super) fn publish(&mut self, state: State) {
-        if self.published.as_ref() != Some(&state)
+        if self.published_state.as_ref() != Some(&state)
             && self.send(&ToWorker::State(Box::new(state.clone())), &[])
         {
-            self.published = Some(state);
+            self.published_state = Some(state);
         }
     }
 

@@ -17,7 +17,7 @@ pub(super) struct ConfigSource {
     /// Present with `--watch`.
     watch: Option<Watch>,
     /// The text of the file at the last poll. Used only while the last good copy is in service.
-    polled: Option<String>,
+    polled_text: Option<String>,
 }
 
 impl ConfigSource {
@@ -28,7 +28,7 @@ impl ConfigSource {
         watch: Option<config::Environment>,
     ) -> Self {
         let watch = watch.map(|environment| Watch::new(path.clone(), environment));
-        Self { path, last_known_good, watch, polled: None }
+        Self { path, last_known_good, watch, polled_text: None }
     }
 
     pub(super) fn last_known_good(&self) -> &LastKnownGood {
@@ -82,7 +82,7 @@ impl ConfigSource {
 
         // Revoke the copy's public keys that the invalid file no longer contains, because the
         // operator may have removed a machine. If the file cannot be read, no key is revoked.
-        let revoked = loaded.for_all().keys_missing_in(&current);
+        let revoked = loaded.shared_config().keys_missing_in(&current);
         match revoked.len() {
             0 => {}
             1 => problem += ", without a public key that is not in the file",
@@ -90,7 +90,7 @@ impl ConfigSource {
         }
         error!("{problem}; fix this, then run `hushwire reload`");
 
-        self.polled = Some(current);
+        self.polled_text = Some(current);
         Some(loaded.into_fallback(problem, revoked))
     }
 
@@ -99,7 +99,7 @@ impl ConfigSource {
     pub(super) fn poll_repaired(&mut self) -> Option<LoadedConfig> {
         // A read error needs no report: the status already says that the file has errors.
         let text = config::read(&self.path).ok()?;
-        let is_stable = self.polled.replace(text.clone()).as_ref() == Some(&text);
+        let is_stable = self.polled_text.replace(text.clone()).as_ref() == Some(&text);
         LoadedConfig::parse(text, &self.path).ok().filter(|_| is_stable)
     }
 

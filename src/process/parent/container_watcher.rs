@@ -69,14 +69,14 @@ impl ContainerWatcher {
     /// Records that the helper works.
     pub(super) fn on_report(&mut self) {
         if let Some(helper) = &mut self.helper {
-            helper.has_worked = true;
+            helper.has_reported = true;
         }
         self.failures = Failures::default();
     }
 
     /// Forgets the helper. The next call of [`Self::watch`] starts another one.
     pub(super) fn on_exit(&mut self) {
-        if self.helper.take().is_some_and(|helper| !helper.has_worked) {
+        if self.helper.take().is_some_and(|helper| !helper.has_reported) {
             self.failures.add(Instant::now());
         }
     }
@@ -88,7 +88,7 @@ struct Helper {
     process: Child,
     link: Link,
     /// True once the process has sent a report.
-    has_worked: bool,
+    has_reported: bool,
 }
 
 /// The last failed start since the helper last worked. Only the first failure is logged.
@@ -125,7 +125,7 @@ impl Helper {
         command.env_remove("NOTIFY_SOCKET").env_remove("WATCHDOG_USEC").env_remove("LISTEN_FDS");
 
         let process = kill_on_parent_exit(&mut command).spawn()?;
-        Ok(Self { container: container.clone(), process, link, has_worked: false })
+        Ok(Self { container: container.clone(), process, link, has_reported: false })
     }
 
     /// Waits for the next report. Returns `None` once the process has exited.

@@ -103,7 +103,7 @@ impl Events {
     ///
     /// A namespace that is given by a path must be polled. No event reports its deletion, and a
     /// netlink socket inside it would keep it alive.
-    pub(super) fn cover_namespace(&self, place: &NetnsTarget) -> bool {
+    pub(super) fn covers_namespace(&self, place: &NetnsTarget) -> bool {
         *place == NetnsTarget::Own || self.container.is_some()
     }
 

@@ -35,14 +35,14 @@ impl NamespaceSockets {
 pub(super) struct Exposure {
     deployment: Deployment,
     /// The sockets for which the rules were last derived.
-    observed: Option<NamespaceSockets>,
+    last_sockets: Option<NamespaceSockets>,
     /// The socket cookies of the listeners that already existed when hushwire started.
     initial_listeners: Option<Vec<u64>>,
     /// The socket cookies of the host's listeners while the member was on the overlay. A listener
     /// that remains after the member has exited belongs to another program.
     unrelated_listeners: Vec<u64>,
-    here: Confinement,
-    there: Confinement,
+    own_confinement: Confinement,
+    interface_confinement: Confinement,
     /// True if the expected member does not listen on its overlay address, but something listens on
     /// the gossip port at the wildcard address or another non-loopback address.
     is_member_replaced: bool,
@@ -67,17 +67,17 @@ impl Exposure {
         shares_netns: bool,
         observed: &NamespaceSockets,
     ) -> Option<[Option<Confined>; 2]> {
-        if self.observed.as_ref() == Some(observed) {
+        if self.last_sockets.as_ref() == Some(observed) {
             return None;
         }
-        self.observed = Some(observed.clone());
+        self.last_sockets = Some(observed.clone());
 
         let expects_member = config.interface.has_alertmanager;
         let own = strict::in_own_namespace(config, shares_netns);
         let is_here = expects_member && observed.there.is_none();
-        let here = self.here.update(&own, config, &observed.here, is_here);
+        let here = self.own_confinement.update(&own, config, &observed.here, is_here);
         let interface_strict = if config.is_strict() { Strict::Namespace } else { Strict::Off };
-        let there = self.there.update(
+        let there = self.interface_confinement.update(
             &interface_strict,
             config,
             observed.in_interface_netns(),
@@ -141,7 +141,7 @@ impl Exposure {
         }
 
         match config.strict {
-            Strict::Users(_) => self.here.other_port(config).map(Warning::other_port),
+            Strict::Users(_) => self.own_confinement.other_port(config).map(Warning::other_port),
             Strict::Off | Strict::Namespace => None,
         }
     }
@@ -149,8 +149,8 @@ impl Exposure {
     /// Makes the next update derive the rules again, because a reload has changed the
     /// configuration.
     pub(super) fn invalidate(&mut self) {
-        self.observed = None;
-        self.here.forget_users();
+        self.last_sockets = None;
+        self.own_confinement.forget_users();
     }
 
     /// Returns the warning for the log and the status.

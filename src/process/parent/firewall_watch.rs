@@ -21,7 +21,7 @@ pub(super) struct FirewallWatch {
     /// `None` if the kernel sends no notifications.
     monitor: Option<AsyncFd<TableMonitor>>,
     /// The time of the next read.
-    next: Instant,
+    next_read: Instant,
 }
 
 impl FirewallWatch {
@@ -30,19 +30,19 @@ impl FirewallWatch {
         let monitor = TableMonitor::subscribe().and_then(readable);
         let monitor =
             monitor.inspect_err(|error| warn!(%error, "no notifications about the firewall")).ok();
-        Self { monitor, next: Instant::now() }
+        Self { monitor, next_read: Instant::now() }
     }
 
     /// Waits until one of hushwire's tables has changed. If notifications are unavailable, waits
     /// until the next poll instead. Cancel safe.
     pub(super) async fn change(&mut self) {
         while let Some(monitor) = &self.monitor {
-            sleep_until(self.next).await;
+            sleep_until(self.next_read).await;
             let has_changed = monitor.readable().await.and_then(|mut ready| {
                 ready.clear_ready();
                 monitor.get_ref().has_changed(ALL_TABLES)
             });
-            self.next = Instant::now() + INTERVAL;
+            self.next_read = Instant::now() + INTERVAL;
 
             match has_changed {
                 Ok(true) => return,
@@ -54,7 +54,7 @@ impl FirewallWatch {
             }
         }
 
-        sleep_until(self.next).await;
-        self.next = Instant::now() + CHECK_INTERVAL;
+        sleep_until(self.next_read).await;
+        self.next_read = Instant::now() + CHECK_INTERVAL;
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct LoadedConfig {
     revoked: Revoked,
     /// A memory file in which a worker saves the changes of `wg set` for the next worker. The
     /// changes last until the next reload. The parent never reads this file.
-    settings: OnceCell<OwnedFd>,
+    settings_file: OnceCell<OwnedFd>,
     hash: u64,
     /// The Unix time at which the configuration was read.
     loaded_at: f64,
@@ -44,7 +44,7 @@ impl LoadedConfig {
             key_files,
             fallback_reason: None,
             revoked: Revoked::new(),
-            settings: OnceCell::new(),
+            settings_file: OnceCell::new(),
             loaded_at: clock::unix_time(),
         })
     }
@@ -82,17 +82,17 @@ impl LoadedConfig {
     }
 
     /// Returns the memory file for the changes of `wg set`.
-    pub(super) fn settings(&self) -> io::Result<BorrowedFd<'_>> {
-        if let Some(file) = self.settings.get() {
+    pub(super) fn settings_file(&self) -> io::Result<BorrowedFd<'_>> {
+        if let Some(file) = self.settings_file.get() {
             return Ok(file.as_fd());
         }
 
         let file = memfd_create("settings", MemfdFlags::CLOEXEC)?;
-        Ok(self.settings.get_or_init(|| file).as_fd())
+        Ok(self.settings_file.get_or_init(|| file).as_fd())
     }
 
     /// Returns the configuration for all machines, including revoked ones.
-    pub(super) fn for_all(&self) -> &Config {
+    pub(super) fn shared_config(&self) -> &Config {
         &self.config
     }
 

@@ -41,7 +41,7 @@ pub(super) struct ManagedOverlay {
     container: Option<Endpoint>,
     status: OverlayStatus,
     /// Tracks how long the interface has been waiting for its container for the same reason.
-    waiting: Debounce,
+    wait_warning: Debounce,
 }
 
 impl ManagedOverlay {
@@ -56,7 +56,7 @@ impl ManagedOverlay {
             reconciler,
             container,
             status: OverlayStatus::default(),
-            waiting: Debounce::default(),
+            wait_warning: Debounce::default(),
         }
     }
 
@@ -135,7 +135,7 @@ impl ManagedOverlay {
         }
 
         let is_same_wait = matches!(state, State::Waiting(_)) && *detail == before.detail;
-        if self.waiting.update(is_same_wait) {
+        if self.wait_warning.update(is_same_wait) {
             warn!("{detail}");
         }
         has_come_up

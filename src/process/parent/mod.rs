@@ -166,10 +166,10 @@ pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(
 /// Returns the capabilities needed for an interface in another network namespace.
 ///
 /// # Errors
-/// Fails if `given` lacks a needed capability.
+/// Fails if `granted` lacks a needed capability.
 pub(crate) fn netns_capabilities(
     config: &Config,
-    given: &[String],
+    granted: &[String],
 ) -> Result<CapabilitySet, Error> {
     let needed = match &config.interface.netns {
         Some(netns) if netns.is_of_process() => NETNS_CAPABILITIES,
@@ -177,7 +177,7 @@ pub(crate) fn netns_capabilities(
         _ => CapabilitySet::SYS_ADMIN,
     };
 
-    match needed.iter_names().all(|(name, _)| given.contains(&format!("CAP_{name}"))) {
+    match needed.iter_names().all(|(name, _)| granted.contains(&format!("CAP_{name}"))) {
         true => Ok(needed),
         false if config.docker_plugin => Err(Error::NoRightForDocker),
         false => Err(Error::NoRightToEnter),
@@ -207,7 +207,7 @@ struct Parent {
     retries_failed_start: bool,
     is_watching: bool,
     source: ConfigSource,
-    blocked: BlockedPrefixes,
+    blocked_prefixes: BlockedPrefixes,
     outage_log: OutageFile,
     service: Service,
     /// The TUN that the service manager has stored, until the first worker serves.
@@ -241,7 +241,7 @@ impl Parent {
             deployment: mode.deployment,
             is_watching: mode.watch.is_some(),
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
-            blocked: BlockedPrefixes::new(&last_known_good),
+            blocked_prefixes: BlockedPrefixes::new(&last_known_good),
             outage_log: OutageFile::beside(&last_known_good),
             source: ConfigSource::new(options.config, last_known_good, mode.watch),
             // The interface may have been deleted since. The reconciler then creates another one.
@@ -339,7 +339,7 @@ impl Parent {
         }
 
         let active = self.active.as_ref()?;
-        if !self.events.cover_namespace(active.overlay().reconciler().place()) {
+        if !self.events.covers_namespace(active.overlay().reconciler().place()) {
             return None;
         }
         active.idle_until()
@@ -352,7 +352,7 @@ impl Parent {
 
         // An invalid file names no new key. The next start reports its errors.
         if let (Ok(next), Some(address)) = (self.source.read(), active.config().own_address()) {
-            let blocks = next.for_all().peers.iter();
+            let blocks = next.shared_config().peers.iter();
             let own =
                 blocks.filter(|block| block.single_addresses().any(|own| own.addr() == address));
             let keys = own.flat_map(|block| block.other_key.into_iter().chain([block.public_key]));
@@ -405,7 +405,7 @@ impl Parent {
     /// Starts a worker with a new configuration.
     fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
         // The firewalls of two overlays with the same addresses would block the gossip of both.
-        let config = attempt.loaded.for_all();
+        let config = attempt.loaded.shared_config();
         let others = foreign_addresses(config, self.tun(), overlay::is_hushwires);
         match others.iter().find_map(|(address, name)| config.overlap(*address, name)) {
             Some(overlap) => Err(Error::Taken(overlap)),
@@ -568,7 +568,7 @@ impl Parent {
             if let Some((mut reconciler, _sockets)) = replaced.overlay {
                 reconciler.remove();
             }
-            active.scan_conflicts(self.blocked.warnings());
+            active.scan_conflicts(self.blocked_prefixes.warnings());
             self.container_watcher.watch(active.config().interface.netns.as_ref());
         }
 
@@ -584,9 +584,9 @@ impl Parent {
     fn switch_to(&mut self, next: Generation) -> Result<Replaced, Error> {
         let config = &next.config;
         let (target, container) = self.netns_target(config);
-        let removed = self.blocked.removed().clone();
+        let removed = self.blocked_prefixes.removed().clone();
         let mtu = self.active.as_ref().map(|active| active.overlay().reconciler().overlay().mtu);
-        let closed = self.blocked.declare(config);
+        let closed = self.blocked_prefixes.declare(config);
         let routes = usable_routes(config, self.tun());
         let overlay = Overlay { closed, routes, ..declared(config, mtu) };
         let declaration = Declaration { overlay, target, container };
@@ -605,7 +605,7 @@ impl Parent {
 
         let changed = active.change(next, declaration);
         if changed.is_err() {
-            let blocked = self.blocked.restore(active.config(), removed);
+            let blocked = self.blocked_prefixes.restore(active.config(), removed);
             active.overlay_mut().set_blocked(blocked);
             self.reconcile();
         }
@@ -694,9 +694,10 @@ impl Parent {
 
     /// Reconciles the overlay. If the overlay is down, returns the error, which is already logged.
     fn reconcile(&mut self) -> Option<overlay::Error> {
-        let blocked = self.events.have_routes_changed().then(|| self.blocked.current_prefixes());
+        let blocked =
+            self.events.have_routes_changed().then(|| self.blocked_prefixes.current_prefixes());
         let active = self.active.as_mut()?;
-        active.route_removed(self.blocked.routed());
+        active.route_removed(self.blocked_prefixes.routed());
         let pass = active.reconcile(blocked, &self.service);
 
         self.status.corrections += pass.corrections;
@@ -744,7 +745,7 @@ impl Parent {
 
         if let Some(active) = &mut self.active {
             active.poll_alertmanager();
-            active.route_removed(self.blocked.routed());
+            active.route_removed(self.blocked_prefixes.routed());
         }
         if is_idle && !self.is_reconcile_due() {
             self.report();
@@ -769,7 +770,7 @@ impl Parent {
         }
 
         if active.is_conflict_scan_due() {
-            active.scan_conflicts(self.blocked.warnings());
+            active.scan_conflicts(self.blocked_prefixes.warnings());
         }
         if self.next_repair <= Instant::now() {
             self.next_repair = Instant::now() + REPAIR_INTERVAL;

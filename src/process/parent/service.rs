@@ -35,7 +35,7 @@ pub struct ServiceEnvironment {
 pub struct Service {
     notifier: Option<Notifier>,
     /// The longest interval of watchdog pings: a quarter of the timeout.
-    watchdog: Option<Duration>,
+    ping_interval: Option<Duration>,
     /// The descriptors that the service manager has passed to this process, with their names.
     stored: Vec<(String, OwnedFd)>,
     phase: Phase,
@@ -69,12 +69,12 @@ impl Service {
 
         let is_watched = environment.watchdog_pid.is_none()
             || is_own_pid(parse_number(&environment.watchdog_pid));
-        let watchdog =
+        let ping_interval =
             parse_number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
 
         Self {
             notifier,
-            watchdog: watchdog.map(|usec| Duration::from_micros(usec) / 4),
+            ping_interval: ping_interval.map(|usec| Duration::from_micros(usec) / 4),
             stored,
             phase: Phase::Starting,
             status: String::new(),
@@ -169,12 +169,12 @@ impl Service {
 
     /// Returns how often the watchdog needs a ping, if there is one.
     pub(super) fn ping_interval(&self) -> Option<Duration> {
-        self.watchdog
+        self.ping_interval
     }
 
     /// Pings the watchdog, if there is one. The worker's packet loop must be running.
     pub fn alive(&mut self) {
-        if self.watchdog.is_some() {
+        if self.ping_interval.is_some() {
             self.send("WATCHDOG=1");
         }
     }

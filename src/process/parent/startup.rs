@@ -45,7 +45,7 @@ impl Attempt {
 }
 
 /// A worker that does not serve yet.
-struct Starting {
+struct StartingWorker {
     worker: Child,
     attempt: Attempt,
     /// The errors that the worker has found in the configuration.
@@ -74,10 +74,10 @@ pub(super) struct Startup {
     log_level: Option<String>,
     /// A memory file in which a worker saves the peers' last endpoints for the next worker. The
     /// parent never reads this file.
-    endpoints: OwnedFd,
-    starting: Option<Starting>,
+    endpoint_cache: OwnedFd,
+    starting: Option<StartingWorker>,
     /// A first start that will be retried, because another process is using its port or socket.
-    delayed: Option<Attempt>,
+    delayed_attempt: Option<Attempt>,
     delayed_since: Option<Instant>,
     last_restart: Option<Instant>,
     failure: Option<Failure>,
@@ -89,19 +89,19 @@ impl Startup {
         log_level: Option<String>,
         service: &mut Service,
     ) -> Result<Self, Error> {
-        let endpoints = match service.take_stored("endpoints") {
-            Some(endpoints) => endpoints,
+        let endpoint_cache = match service.take_stored("endpoints") {
+            Some(endpoint_cache) => endpoint_cache,
             None => memfd_create("endpoints", MemfdFlags::CLOEXEC)
                 .map_err(|error| Error::Start("a memory file", error.into()))?,
         };
-        service.store("endpoints", &endpoints);
+        service.store("endpoints", &endpoint_cache);
 
         Ok(Self {
             config_path,
             log_level,
-            endpoints,
+            endpoint_cache,
             starting: None,
-            delayed: None,
+            delayed_attempt: None,
             delayed_since: None,
             last_restart: None,
             failure: None,
@@ -110,12 +110,13 @@ impl Startup {
 
     /// Starts a worker, replacing one that is still starting.
     pub(super) fn spawn(&mut self, attempt: Attempt) -> Result<(), Error> {
-        self.delayed = None;
+        self.delayed_attempt = None;
 
         let log_level = self.log_level.as_deref();
-        let started = Child::start(&self.config_path, &attempt.loaded, &self.endpoints, log_level);
+        let started =
+            Child::start(&self.config_path, &attempt.loaded, &self.endpoint_cache, log_level);
         let worker = started.map_err(|error| Error::Start("the worker", error))?;
-        self.starting = Some(Starting { worker, attempt, config_errors: None, ready: None });
+        self.starting = Some(StartingWorker { worker, attempt, config_errors: None, ready: None });
         Ok(())
     }
 
@@ -149,7 +150,9 @@ impl Startup {
     /// Adds `elapsed` to the time that the starting worker has taken. Returns true if it has timed
     /// out.
     pub(super) fn tick(&mut self, elapsed: Duration) -> bool {
-        let Some(Starting { worker, ready: None, .. }) = &mut self.starting else { return false };
+        let Some(StartingWorker { worker, ready: None, .. }) = &mut self.starting else {
+            return false;
+        };
         worker.tick(elapsed);
         worker.is_unresponsive_for(START_TIMEOUT)
     }
@@ -184,7 +187,7 @@ impl Startup {
 
     /// Reaps the worker, which has exited or timed out, and returns the reason.
     pub(super) async fn take_failed(&mut self) -> Option<(Error, Attempt)> {
-        let Starting { mut worker, attempt, config_errors, .. } = self.starting.take()?;
+        let StartingWorker { mut worker, attempt, config_errors, .. } = self.starting.take()?;
         let error = match config_errors {
             Some(errors) => Error::Refused(errors),
             None if worker.is_unresponsive_for(START_TIMEOUT) => Error::Silent(START_TIMEOUT),
@@ -205,13 +208,13 @@ impl Startup {
             warn!("trying again for {} s", IN_USE_TIMEOUT.as_secs());
         }
         let since = *self.delayed_since.get_or_insert_with(Instant::now);
-        self.delayed = (since.elapsed() < IN_USE_TIMEOUT).then(|| attempt.clone());
-        self.delayed.is_some()
+        self.delayed_attempt = (since.elapsed() < IN_USE_TIMEOUT).then(|| attempt.clone());
+        self.delayed_attempt.is_some()
     }
 
     /// Retries a start that [`Self::delay`] has scheduled.
     pub(super) fn spawn_delayed(&mut self) -> Result<(), Error> {
-        match self.delayed.take() {
+        match self.delayed_attempt.take() {
             Some(attempt) => self.spawn(attempt),
             None => Ok(()),
         }

@@ -21,7 +21,7 @@ use crate::sys::tcp;
 pub(super) struct TcpPorts {
     open: Vec<(u16, Rc<TcpListener>)>,
     /// Ports that could not be opened, each with the reason.
-    closed: Vec<(u16, String)>,
+    failed_ports: Vec<(u16, String)>,
 }
 
 impl TcpPorts {
@@ -34,7 +34,7 @@ impl TcpPorts {
                 Some(existing) => ports.open.push(existing.clone()),
                 None => match tcp::listen(port, interface.fwmark) {
                     Ok(listener) => ports.open.push((port, Rc::new(listener))),
-                    Err(error) => ports.closed.push((port, without_tcp(&error))),
+                    Err(error) => ports.failed_ports.push((port, without_tcp(&error))),
                 },
             }
         }
@@ -43,10 +43,10 @@ impl TcpPorts {
 
     /// Opens the ports that were in use before, and sends them to the worker.
     pub(super) fn restore(&mut self, fwmark: u32, worker: Option<&Child>) {
-        for (port, problem) in std::mem::take(&mut self.closed) {
+        for (port, problem) in std::mem::take(&mut self.failed_ports) {
             let Ok(listener) = tcp::listen(port, fwmark) else {
                 // The status keeps showing the first reason.
-                self.closed.push((port, problem));
+                self.failed_ports.push((port, problem));
                 continue;
             };
 
@@ -68,7 +68,7 @@ impl TcpPorts {
 
     /// Returns the reasons why ports are not open.
     pub(super) fn problems(&self) -> impl Iterator<Item = Warning> {
-        self.closed.iter().map(|(port, problem)| Warning::new(Kind::TcpPort(*port), problem))
+        self.failed_ports.iter().map(|(port, problem)| Warning::new(Kind::TcpPort(*port), problem))
     }
 
     /// Returns the descriptors for a worker.

@@ -17,7 +17,7 @@ struct Version {
     inode: u64,
     size: u64,
     /// The file's ctime, in seconds and nanoseconds.
-    changed: (i64, i64),
+    ctime: (i64, i64),
 }
 
 impl Version {
@@ -26,7 +26,7 @@ impl Version {
         Some(Self {
             inode: file.ino(),
             size: file.size(),
-            changed: (file.ctime(), file.ctime_nsec()),
+            ctime: (file.ctime(), file.ctime_nsec()),
         })
     }
 }
@@ -36,15 +36,20 @@ pub(super) struct Watch {
     environment: Environment,
     paths: Vec<PathBuf>,
     /// The files as they were before the last start or reload.
-    loaded: Fingerprint,
+    loaded_versions: Fingerprint,
     /// The files at the last poll.
-    polled: Fingerprint,
+    polled_versions: Fingerprint,
 }
 
 impl Watch {
     pub(super) fn new(config: PathBuf, environment: Environment) -> Self {
-        let mut watch =
-            Self { config, environment, paths: Vec::new(), loaded: Vec::new(), polled: Vec::new() };
+        let mut watch = Self {
+            config,
+            environment,
+            paths: Vec::new(),
+            loaded_versions: Vec::new(),
+            polled_versions: Vec::new(),
+        };
         watch.reset();
         watch
     }
@@ -58,20 +63,20 @@ impl Watch {
 
         let beside = [Site::path_beside(&self.config), Netns::path_beside(&self.config)];
         self.paths = keys.chain([self.config.clone()]).chain(beside).collect();
-        self.loaded = self.fingerprint();
+        self.loaded_versions = self.fingerprint();
     }
 
     /// Returns true if a file has changed, and has been stable since the last poll. The delay lets
     /// a writer finish.
     pub(super) fn has_changed(&mut self) -> bool {
         let now = self.fingerprint();
-        let before = std::mem::replace(&mut self.polled, now);
-        self.polled == before && self.polled != self.loaded
+        let before = std::mem::replace(&mut self.polled_versions, now);
+        self.polled_versions == before && self.polled_versions != self.loaded_versions
     }
 
     /// Returns true if a file has changed, but may not be complete yet.
     pub(super) fn is_pending(&self) -> bool {
-        self.polled != self.loaded
+        self.polled_versions != self.loaded_versions
     }
 
     pub(super) fn paths(&self) -> &[PathBuf] {
