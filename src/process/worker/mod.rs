@@ -107,10 +107,10 @@ struct Worker {
     settings: Settings,
     handover: Handover,
     packets: Arc<Handle>,
-    alarms: Arc<Alarms>,
+    wakeups: Arc<Alarms>,
     /// How often to send the parent a heartbeat, which shows that the packet loop is running.
     heartbeat: Option<Duration>,
-    routes: Notifications,
+    route_changes: Notifications,
     underlay: Underlay,
     monitor: Monitor,
     servers: Servers,
@@ -214,9 +214,9 @@ impl Worker {
             deployment: deployment.clone(),
             settings: Settings::new(settings.into()),
             handover,
-            alarms: packets.watch(watchdog),
+            wakeups: packets.watch(watchdog),
             heartbeat,
-            routes: Notifications::new("routes", ChangeMonitor::subscribe()),
+            route_changes: Notifications::new("routes", ChangeMonitor::subscribe()),
             packets,
             rights,
             clock,
@@ -243,13 +243,13 @@ impl Worker {
         let heartbeat = Timer::periodic(period)?;
         let probe = Timer::periodic(egress_probe::INTERVAL)?;
 
-        let mut reported = String::new();
+        let mut reported_summary = String::new();
         loop {
             let line =
                 format!("{} of {} peers up", self.monitor.peers_up(), self.config.peers.len());
-            if line != reported {
+            if line != reported_summary {
                 self.parent.notify(&FromWorker::Ready(line.clone()));
-                reported = line;
+                reported_summary = line;
             }
 
             tokio::select! {
@@ -262,16 +262,16 @@ impl Worker {
                     self.monitor.probe_egress(&self.config).await.map_err(|_| Error::PacketLoop)?;
                 }
                 () = heartbeat.tick() => self.on_heartbeat().await.map_err(|_| Error::PacketLoop)?,
-                () = self.alarms.health.notified() => {
+                () = self.wakeups.health.notified() => {
                     self.poll().await.map_err(|_| Error::PacketLoop)?;
                     self.checkpoint().await.map_err(|_| Error::PacketLoop)?;
                 }
-                () = self.alarms.dialed.notified() => {
+                () = self.wakeups.dialed.notified() => {
                     if !self.state.has_member {
                         self.parent.notify(&FromWorker::Dialed);
                     }
                 }
-                () = self.routes.wait() => self.poll().await.map_err(|_| Error::PacketLoop)?,
+                () = self.route_changes.wait() => self.poll().await.map_err(|_| Error::PacketLoop)?,
                 interface = netns.orphaned() => return Err(Error::Stranded(interface)),
                 resolved = self.underlay.next_resolved() => {
                     self.underlay.update_endpoints(&self.config, resolved).await;
@@ -316,7 +316,7 @@ impl Worker {
 
     async fn poll_underlay(&mut self) -> Result<(), Ended> {
         let down: Vec<_> = self.monitor.peers_down().copied().collect();
-        self.underlay.poll(&self.config, &down, self.routes.drain()).await
+        self.underlay.poll(&self.config, &down, self.route_changes.drain()).await
     }
 
     /// Polls the underlay and the peers' health, and reacts to changes.

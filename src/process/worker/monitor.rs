@@ -44,15 +44,15 @@ pub(super) struct Monitor {
     /// The health of each peer at the last poll.
     health: BTreeMap<PublicKey, Condition>,
     /// The peers that this worker has not seen up yet, during [`STARTUP_GRACE`].
-    awaited: BTreeSet<PublicKey>,
+    awaited_peers: BTreeSet<PublicKey>,
     /// False while the machine has no route to any peer.
     has_route: bool,
     /// Delays the warning that there is no route, because at boot hushwire can start before the
     /// network.
-    no_route: Debounce,
+    no_route_warning: Debounce,
     /// Delays the warning that a peer leaves connections unanswered, which is normal while its
     /// container is being replaced.
-    unanswered: BTreeMap<PublicKey, Debounce>,
+    unanswered_warnings: BTreeMap<PublicKey, Debounce>,
     /// When the interface went down or lost its overlay address; `None` while it works.
     interface_down_since: Option<Instant>,
     /// Unknown keys about which a warning was logged.
@@ -92,10 +92,10 @@ impl Monitor {
             queries: QueryRunner::new(packets.clone()),
             packets,
             health: BTreeMap::new(),
-            awaited: BTreeSet::new(),
+            awaited_peers: BTreeSet::new(),
             has_route: true,
-            no_route: Debounce::default(),
-            unanswered: BTreeMap::new(),
+            no_route_warning: Debounce::default(),
+            unanswered_warnings: BTreeMap::new(),
             interface_down_since: None,
             unknown_keys: BTreeSet::new(),
             outage_log,
@@ -127,7 +127,7 @@ impl Monitor {
         if std::mem::replace(&mut self.has_route, has_route) && !has_route {
             info!("{NO_ROUTE}");
         }
-        if self.no_route.update(!has_route) {
+        if self.no_route_warning.update(!has_route) {
             warn!("{NO_ROUTE}");
         }
 
@@ -155,15 +155,15 @@ impl Monitor {
             info!(peer, "peer up");
         }
 
-        let was_awaited = self.awaited.remove(&key) || before.is_none();
+        let was_awaited = self.awaited_peers.remove(&key) || before.is_none();
         let is_awaited = was_awaited && is_starting && !is_up;
         if is_awaited {
-            self.awaited.insert(key);
+            self.awaited_peers.insert(key);
         }
 
         let is_unanswered =
             current.symptom.is_some_and(|symptom| symptom.cause == Cause::ConnectionsUnanswered);
-        let is_persistent = self.unanswered.entry(key).or_default().update(is_unanswered);
+        let is_persistent = self.unanswered_warnings.entry(key).or_default().update(is_unanswered);
 
         let Some(symptom) = current.symptom.filter(|_| self.has_route) else { return };
         let cause = symptom.cause.label();
@@ -289,8 +289,8 @@ impl Monitor {
     /// Forgets a peer that was removed.
     pub(super) fn remove_peer(&mut self, key: &PublicKey) {
         self.health.remove(key);
-        self.awaited.remove(key);
-        self.unanswered.remove(key);
+        self.awaited_peers.remove(key);
+        self.unanswered_warnings.remove(key);
     }
 
     /// Returns the peers that were down at the last poll.
@@ -340,7 +340,7 @@ impl Monitor {
             request: Request::Report,
             max_len: wire::max_report_len(machines.len()) + wire::TIME_LEN,
             decode: Box::new(move |response| wire::decode_report(response, &keys)),
-            reaches: |FullReport { report, .. }: &FullReport, key| {
+            can_relay_to: |FullReport { report, .. }: &FullReport, key| {
                 let key = key.to_string();
                 report.peers.iter().any(|peer| peer.public_key == key && peer.down_for.is_none())
             },
@@ -426,7 +426,7 @@ impl Monitor {
                 let (requested, record) = read_record(response, &keys, unix_time() as u64)?;
                 (requested == (from_ago, to_ago)).then_some(record)
             }),
-            reaches: |record: &Record, key| {
+            can_relay_to: |record: &Record, key| {
                 !record
                     .outages
                     .iter()

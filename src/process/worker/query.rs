@@ -35,7 +35,7 @@ pub(super) struct Query<T> {
     pub(super) max_len: usize,
     pub(super) decode: Decoder<T>,
     /// Returns true if the sender of a response can relay the request to a machine.
-    pub(super) reaches: fn(&T, &PublicKey) -> bool,
+    pub(super) can_relay_to: fn(&T, &PublicKey) -> bool,
 }
 
 /// Decodes a response; `None` if it is invalid, or belongs to an earlier request.
@@ -54,15 +54,16 @@ type Responses<T> = BTreeMap<PublicKey, Response<T>>;
 /// Runs queries, in the order of their arrival.
 #[derive(Clone)]
 pub(super) struct QueryRunner {
-    received: mpsc::Sender<(PublicKey, Response<Vec<u8>>)>,
+    response_queue: mpsc::Sender<(PublicKey, Response<Vec<u8>>)>,
     fanout: Arc<Mutex<Fanout>>,
 }
 
 impl QueryRunner {
     pub(super) fn new(packets: Arc<Handle>) -> Self {
-        let (sender, received) = mpsc::channel(MAX_QUEUED);
-        let fanout = Fanout { packets, received, has_relayed: false, next_start: Instant::now() };
-        Self { received: sender, fanout: Arc::new(Mutex::new(fanout)) }
+        let (sender, response_queue) = mpsc::channel(MAX_QUEUED);
+        let fanout =
+            Fanout { packets, response_queue, has_relayed: false, next_start: Instant::now() };
+        Self { response_queue: sender, fanout: Arc::new(Mutex::new(fanout)) }
     }
 
     /// Passes a response to the running query. If `peer` has only relayed the response, `origin` is
@@ -70,7 +71,7 @@ impl QueryRunner {
     pub(super) fn receive(&self, peer: PublicKey, origin: Option<PublicKey>, value: Vec<u8>) {
         let response = Response { value, relay: origin.map(|_| peer) };
         // Drop the response if the queue is full, which happens only while no query is reading it.
-        let _ = self.received.try_send((origin.unwrap_or(peer), response));
+        let _ = self.response_queue.try_send((origin.unwrap_or(peer), response));
     }
 
     /// Returns the responses that arrive in time.
@@ -91,7 +92,7 @@ impl QueryRunner {
 /// The state that the running query holds exclusively.
 struct Fanout {
     packets: Arc<Handle>,
-    received: mpsc::Receiver<(PublicKey, Response<Vec<u8>>)>,
+    response_queue: mpsc::Receiver<(PublicKey, Response<Vec<u8>>)>,
     has_relayed: bool,
     next_start: Instant,
 }
@@ -99,7 +100,7 @@ struct Fanout {
 impl Fanout {
     async fn collect<T>(&mut self, query: &Query<T>) -> Result<Responses<T>, Ended> {
         // Discard late responses to earlier queries.
-        while self.received.try_recv().is_ok() {}
+        while self.response_queue.try_recv().is_ok() {}
 
         let mut pending = BTreeSet::new();
         let mut needs_relay = BTreeSet::new();
@@ -127,7 +128,7 @@ impl Fanout {
                     return Ok(responses);
                 }
 
-                let received = timeout_at(deadline, self.received.recv()).await;
+                let received = timeout_at(deadline, self.response_queue.recv()).await;
                 let Ok(Some((machine, Response { value, relay }))) = received else { break };
                 if let Some(value) = (query.decode)(&value)
                     && pending.remove(&machine)
@@ -164,6 +165,8 @@ impl<T> Query<T> {
     /// Returns a peer that has responded directly, and reaches the machine.
     fn relay(&self, responses: &Responses<T>, machine: &PublicKey) -> Option<PublicKey> {
         let mut direct = responses.iter().filter(|(_, response)| response.relay.is_none());
-        direct.find(|(_, response)| (self.reaches)(&response.value, machine)).map(|(peer, _)| *peer)
+        direct
+            .find(|(_, response)| (self.can_relay_to)(&response.value, machine))
+            .map(|(peer, _)| *peer)
     }
 }

@@ -38,15 +38,15 @@ pub(super) struct Servers {
     /// Docker's server accepts connections until this is dropped.
     docker_server: Option<oneshot::Sender<()>>,
     driver: Driver,
-    pending: Option<Pending>,
-    reloads: Vec<ReloadClient>,
+    pending_request: Option<Pending>,
+    reload_clients: Vec<ReloadClient>,
 }
 
 /// A client that waits for the outcome of a reload.
 struct ReloadClient {
     reply: oneshot::Sender<TypedReply>,
     /// Completes when the reply has been written to the client's socket.
-    sent: oneshot::Receiver<()>,
+    reply_sent: oneshot::Receiver<()>,
 }
 
 /// The request of a client.
@@ -78,8 +78,8 @@ impl Servers {
             docker_requests,
             docker_server: None,
             driver: Driver::default(),
-            pending: None,
-            reloads: Vec::new(),
+            pending_request: None,
+            reload_clients: Vec::new(),
         }
     }
 
@@ -118,7 +118,7 @@ impl Servers {
     /// Waits for the next request. After [`Self::shut_down`], returns Docker's remaining requests,
     /// and then `None`. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Incoming> {
-        if self.pending.is_some() {
+        if self.pending_request.is_some() {
             return std::future::pending().await;
         }
         let is_serving = self.docker_sender.is_some();
@@ -144,7 +144,7 @@ impl Servers {
 
     /// Returns the client that waits for the status.
     pub(super) fn take_status_client(&mut self) -> Option<oneshot::Sender<TypedReply>> {
-        match self.pending.take() {
+        match self.pending_request.take() {
             Some(Pending::Status(client)) => Some(client),
             _ => None,
         }
@@ -154,26 +154,26 @@ impl Servers {
     pub(super) fn begin_reload(
         &mut self,
         client: oneshot::Sender<TypedReply>,
-        sent: oneshot::Receiver<()>,
+        reply_sent: oneshot::Receiver<()>,
     ) {
-        self.reloads.push(ReloadClient { reply: client, sent });
+        self.reload_clients.push(ReloadClient { reply: client, reply_sent });
         self.parent.notify(&FromWorker::Reload);
     }
 
     /// Sends the outcome of a reload to the clients that have requested it.
     pub(super) async fn finish_reloads(&mut self, outcome: &ReloadOutcome) {
         let mut in_flight = Vec::new();
-        for ReloadClient { reply, sent } in self.reloads.drain(..) {
+        for ReloadClient { reply, reply_sent } in self.reload_clients.drain(..) {
             if reply.send(Reply::Reload(outcome.clone()).into()).is_ok() {
-                in_flight.push(sent);
+                in_flight.push(reply_sent);
             }
         }
 
         // Wait until the replies are written, because the worker may exit next. The timeout keeps a
         // client that does not read from delaying the exit.
         let all_sent = async {
-            for sent in in_flight {
-                let _ = sent.await;
+            for reply_sent in in_flight {
+                let _ = reply_sent.await;
             }
         };
         let _ = timeout(REPLY_TIMEOUT, all_sent).await;
@@ -198,7 +198,7 @@ impl Servers {
 
     /// Responds to Docker after the parent has moved the interface, or failed to.
     pub(super) fn finish_docker(&mut self, result: Result<(), String>) {
-        if let Some(Pending::Docker(reply, response)) = self.pending.take() {
+        if let Some(Pending::Docker(reply, response)) = self.pending_request.take() {
             answer_docker(reply, result.map(|()| response));
         }
     }
@@ -210,7 +210,7 @@ impl Servers {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             // If the parent has exited, the request stays open until this process exits too. Then
             // the client retries.
-            _ => self.pending = Some(request),
+            _ => self.pending_request = Some(request),
         }
     }
 }

@@ -30,13 +30,13 @@ pub(super) struct Settings {
     file: File,
     changes: Vec<Change>,
     /// Peers of the configuration that `wg set` has removed.
-    removed: Vec<Peer>,
+    removed_peers: Vec<Peer>,
 }
 
 impl Settings {
     /// Reads the changes that an earlier worker has stored.
     pub(super) fn new(file: File) -> Self {
-        let mut settings = Self { file, changes: Vec::new(), removed: Vec::new() };
+        let mut settings = Self { file, changes: Vec::new(), removed_peers: Vec::new() };
         let mut bytes = Zeroizing::new(vec![0; settings.length()]);
         // The file offset is shared between processes, so leave it unchanged. Before the first
         // change, the file is empty and does not parse.
@@ -75,7 +75,7 @@ impl Settings {
             }
         }
 
-        let fix = match plan(request, port, config.interface.fwmark, &device, &self.removed) {
+        let fix = match plan(request, port, config.interface.fwmark, &device, &self.removed_peers) {
             Ok(changes) => return Ok(changes),
             Err(fix) => fix,
         };
@@ -94,7 +94,7 @@ impl Settings {
 
     /// Removes a peer from the configuration in use, and remembers that it is still in the file.
     pub(super) fn remove_peer(&mut self, config: &mut Config, key: &PublicKey) {
-        self.removed.extend(config.peers.extract_if(.., |peer| peer.public_key == *key));
+        self.removed_peers.extend(config.peers.extract_if(.., |peer| peer.public_key == *key));
     }
 
     /// Stores more changes.
@@ -157,13 +157,13 @@ fn plan(
     port_in_use: u16,
     fwmark: u32,
     device: &Snapshot,
-    removed: &[Peer],
+    removed_peers: &[Peer],
 ) -> Result<Vec<Change>, Fix> {
     let nets = |peer: &PeerSnapshot| (peer.public_key, peer.allowed_ips.iter().copied().collect());
     let present: AllowedIps = device.peers.iter().map(nets).collect();
     let mut wanted = present.clone();
     let mut changes = Vec::new();
-    let mut is_replaced = false;
+    let mut replaces_all_peers = false;
 
     for change in request {
         match change {
@@ -185,7 +185,7 @@ fn plan(
             // record the removal here, and compute the difference below.
             Change::RemoveAllPeers => {
                 wanted.clear();
-                is_replaced = true;
+                replaces_all_peers = true;
             }
             Change::RemovePeer(key) => {
                 wanted.remove(&key);
@@ -199,7 +199,7 @@ fn plan(
                 peer.allowed_ips.clear();
                 peer.update_only = true;
                 peer.replace_allowed_ips = false;
-                if is_replaced {
+                if replaces_all_peers {
                     peer.preshared_key.get_or_insert_default();
                 }
                 changes.push(Change::Peer(peer));
@@ -217,7 +217,7 @@ fn plan(
             peer.public_key == *key
                 && peer.allowed_ips.iter().copied().collect::<BTreeSet<_>>() == *nets
         };
-        if !removed.iter().any(is_block) {
+        if !removed_peers.iter().any(is_block) {
             let lines = peer_block(key, nets, present.contains_key(key), &changes);
             return Err(Fix::AddLines(lines));
         }

@@ -49,7 +49,7 @@ pub(in crate::process::worker) struct Resolved {
     pub(super) addresses: Vec<SocketAddr>,
     /// True if the addresses are not worth logging: only their order has changed, or another
     /// endpoint of the peer, such as its TCP fallback, already has them.
-    pub(super) is_known: bool,
+    pub(super) are_addresses_known: bool,
 }
 
 /// The host names of the endpoints in the configuration.
@@ -200,7 +200,7 @@ impl Dns {
     pub(super) async fn next_change(&mut self) -> Resolved {
         while let Some(mut resolved) = self.results.recv().await {
             let mut names = self.names.iter().filter(|name| name.peer == resolved.peer);
-            resolved.is_known =
+            resolved.are_addresses_known =
                 names.any(|name| is_permutation(&name.addresses, &resolved.addresses));
             if self.update(&resolved) {
                 return resolved;
@@ -279,7 +279,7 @@ async fn keep_resolved(
                     peer,
                     name: lookup.position,
                     addresses,
-                    is_known: false,
+                    are_addresses_known: false,
                 });
             }
             Ok(_) if !std::mem::replace(&mut is_reported, true) => {

@@ -191,7 +191,7 @@ impl Underlay {
     pub(super) async fn update_endpoints(&mut self, config: &Config, resolved: Resolved) {
         let key = resolved.peer;
         let Some(peer) = config.peers.iter().find(|peer| peer.public_key == key) else { return };
-        if !resolved.is_known {
+        if !resolved.are_addresses_known {
             let addresses = join(&resolved.addresses);
             info!(peer = config.peer_label(&key), %addresses, "endpoint resolved");
         }

@@ -18,10 +18,10 @@ const ROTATE_INTERVAL: Duration = Duration::from_secs(20);
 /// The source port of a machine without an endpoint.
 pub(super) struct SourcePort {
     /// The sockets with the configured port.
-    configured: Arc<Udp>,
+    configured_sockets: Arc<Udp>,
     /// The last time at which a peer was up, the machine had no network, or the port was changed.
-    since: Instant,
-    is_configured: bool,
+    isolated_since: Instant,
+    uses_configured_port: bool,
 }
 
 /// The port to try next.
@@ -39,25 +39,25 @@ impl SourcePort {
             && config.peers.iter().any(|peer| peer.udp_endpoints().next().is_some())
     }
 
-    /// Starts on the configured port, whose sockets are `configured`.
-    pub(super) fn new(configured: Arc<Udp>, now: Instant) -> Self {
-        Self { configured, since: now, is_configured: true }
+    /// Starts on the configured port, whose sockets are `configured_sockets`.
+    pub(super) fn new(configured_sockets: Arc<Udp>, now: Instant) -> Self {
+        Self { configured_sockets, isolated_since: now, uses_configured_port: true }
     }
 
     /// Returns the port to try if no peer was up for a while. `is_isolated` is true if the machine
     /// has a network, but no peer is up.
     pub(super) fn next(&mut self, now: Instant, is_isolated: bool) -> Option<Next> {
         if !is_isolated {
-            self.since = now;
+            self.isolated_since = now;
         }
-        if now < self.since + ROTATE_INTERVAL {
+        if now < self.isolated_since + ROTATE_INTERVAL {
             return None;
         }
 
-        self.since = now;
-        self.is_configured = !self.is_configured;
-        if self.is_configured {
-            Some(Next::Configured(self.configured.clone()))
+        self.isolated_since = now;
+        self.uses_configured_port = !self.uses_configured_port;
+        if self.uses_configured_port {
+            Some(Next::Configured(self.configured_sockets.clone()))
         } else {
             Some(Next::Ephemeral)
         }

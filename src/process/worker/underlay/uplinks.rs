@@ -18,7 +18,7 @@ pub(super) struct Uplinks {
     kernel: Option<Netlink>,
     fwmark: u32,
     /// The last route to each peer.
-    seen: HashMap<PublicKey, Route>,
+    last_routes: HashMap<PublicKey, Route>,
 }
 
 struct Route {
@@ -31,7 +31,7 @@ struct Route {
 impl Uplinks {
     /// `fwmark` is the firewall mark of the UDP sockets, which routes can depend on.
     pub(super) fn new(fwmark: u32) -> Self {
-        Self { kernel: Netlink::route().ok(), fwmark, seen: HashMap::new() }
+        Self { kernel: Netlink::route().ok(), fwmark, last_routes: HashMap::new() }
     }
 
     /// Returns the peers whose egress interface has changed since the last call, and differs from
@@ -48,13 +48,13 @@ impl Uplinks {
             let Some(source) = source else { continue };
             let (to, from) = (address.ip(), source.address);
             let is_known =
-                self.seen.get(&peer).is_some_and(|seen| seen.to == to && seen.from == from);
+                self.last_routes.get(&peer).is_some_and(|seen| seen.to == to && seen.from == from);
             if is_known && !have_routes_changed {
                 continue;
             }
 
             let Some(interface) = self.interface(to, from) else { continue };
-            let before = self.seen.insert(peer, Route { to, from, interface });
+            let before = self.last_routes.insert(peer, Route { to, from, interface });
             // Do not require the same source address as before: the route can move a second time
             // before a poll has recorded the new source address.
             let has_moved =

@@ -94,10 +94,11 @@ impl TcpTransport {
         }
 
         let (sender, addresses) = watch::channel(addresses);
-        let (sockets, opened) = unbounded_channel();
+        let (sockets, opened_sockets) = unbounded_channel();
         self.last_number += 1;
         let number = self.last_number;
-        let dialer = Dialer { number, peer, link: self.link.clone(), opened, last_connected: None };
+        let dialer =
+            Dialer { number, peer, link: self.link.clone(), opened_sockets, last_connected: None };
 
         let task = tokio::spawn(dialer.keep_connected(addresses, self.packets.clone()));
         let handle = task.abort_handle();
@@ -140,7 +141,7 @@ struct Dialer {
     number: usize,
     peer: PublicKey,
     link: Arc<Link>,
-    opened: UnboundedReceiver<Option<OwnedFd>>,
+    opened_sockets: UnboundedReceiver<Option<OwnedFd>>,
     /// The address of the last connection.
     last_connected: Option<SocketAddr>,
 }
@@ -250,11 +251,11 @@ impl Dialer {
     async fn dial(&mut self, address: SocketAddr) -> io::Result<TcpStream> {
         // Discard sockets that arrived too late for an earlier attempt. They may be of the other
         // address family.
-        while self.opened.try_recv().is_ok() {}
+        while self.opened_sockets.try_recv().is_ok() {}
 
         let request = FromWorker::OpenTcp { number: self.number, is_ipv4: address.is_ipv4() };
         self.link.send(&request, &[])?;
-        let socket = timeout(CONNECT_TIMEOUT, self.opened.recv()).await?.flatten();
+        let socket = timeout(CONNECT_TIMEOUT, self.opened_sockets.recv()).await?.flatten();
         let socket = socket.ok_or_else(|| io::Error::other("no socket"))?;
 
         tcp::prepare(socket.as_fd())?;
