@@ -193,7 +193,7 @@ impl Bare {
                     // The interface's state is unknown, so assume that it is up. Open sockets do no
                     // harm if it is down.
                     Err(_) => {
-                        self.set_up(true).await;
+                        self.set_link_state(true).await;
                         false
                     }
                 };
@@ -307,14 +307,14 @@ impl Bare {
         }
         // Treat an interface in another namespace as always up. We can only poll it there, so we
         // would notice up to a second late that it has come up, and lose its first packets.
-        self.set_up(interface.up || !interface.here).await;
+        self.set_link_state(interface.up || !interface.here).await;
     }
 
     /// Opens the sockets when the interface comes up, and closes them when it goes down.
     ///
     /// The first packet can arrive before we notice that the interface is up. So reading from the
     /// TUN stays paused until the sockets are open.
-    async fn set_up(&mut self, is_up: bool) {
+    async fn set_link_state(&mut self, is_up: bool) {
         if std::mem::replace(&mut self.is_up, is_up) == is_up {
             return;
         }

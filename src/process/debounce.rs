@@ -11,7 +11,7 @@ const THRESHOLD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Debounce {
-    since: Option<Duration>,
+    holds_since: Option<Duration>,
     is_reported: bool,
 }
 
@@ -26,7 +26,7 @@ impl Debounce {
             *self = Self::default();
             return false;
         }
-        now >= *self.since.get_or_insert(now) + THRESHOLD
+        now >= *self.holds_since.get_or_insert(now) + THRESHOLD
             && !std::mem::replace(&mut self.is_reported, true)
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Notifications {
     /// The descriptor that delivers the notifications; `None` if subscribing has failed. In that
     /// case, we always report a possible change, so the caller ends up polling.
     source: Option<AsyncFd<OwnedFd>>,
-    next: Instant,
+    next_wakeup: Instant,
 }
 
 impl Notifications {
@@ -29,7 +29,7 @@ impl Notifications {
     pub(super) fn new(subject: &str, source: io::Result<impl Into<OwnedFd>>) -> Self {
         let source = source.and_then(|source| readable(source.into()));
         let warn = |error: &io::Error| warn!(%error, "no notifications about {subject}: polling");
-        Self { source: source.inspect_err(warn).ok(), next: Instant::now() }
+        Self { source: source.inspect_err(warn).ok(), next_wakeup: Instant::now() }
     }
 
     pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -38,15 +38,15 @@ impl Notifications {
 
     /// Waits for a new notification, and leaves it for [`Self::drain`]. Cancel safe.
     pub(super) async fn wait(&mut self) {
-        if Instant::now() < self.next {
-            sleep_until(self.next).await;
+        if Instant::now() < self.next_wakeup {
+            sleep_until(self.next_wakeup).await;
         }
         if let Some(source) = &self.source
             && let Ok(mut ready) = source.readable().await
         {
             ready.clear_ready();
         }
-        self.next = Instant::now() + MIN_INTERVAL;
+        self.next_wakeup = Instant::now() + MIN_INTERVAL;
     }
 
     /// Discards the pending notifications. Returns true if anything may have changed since the last

@@ -26,7 +26,7 @@ const EXIT_DELAY: Duration = Duration::from_secs(2);
 pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,
-    known: BTreeMap<u32, Link>,
+    interfaces: BTreeMap<u32, Link>,
     /// Set when the last interface is removed.
     lost: Option<LostInterface>,
 }
@@ -43,13 +43,13 @@ impl NetnsWatcher {
         // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive
         // it.
         if deployment.is_run() {
-            return Self { monitor: None, known: BTreeMap::new(), lost: None };
+            return Self { monitor: None, interfaces: BTreeMap::new(), lost: None };
         }
 
         let monitor = LinkMonitor::subscribe().and_then(readable);
         let monitor =
             monitor.inspect_err(|error| warn!(%error, "no notifications about interfaces")).ok();
-        Self { monitor, known: BTreeMap::new(), lost: None }
+        Self { monitor, interfaces: BTreeMap::new(), lost: None }
     }
 
     /// Waits until the container has exited, and returns the name of its last interface.
@@ -85,8 +85,8 @@ impl NetnsWatcher {
             return;
         }
         if link.is_gone {
-            let Some(gone) = self.known.remove(&link.index) else { return };
-            if self.known.is_empty() && gone.kind.is_some() {
+            let Some(gone) = self.interfaces.remove(&link.index) else { return };
+            if self.interfaces.is_empty() && gone.kind.is_some() {
                 error!(interface = gone.name, "the last interface of the underlay was removed");
                 let exit_at = Instant::now() + EXIT_DELAY;
                 self.lost = Some(LostInterface { name: gone.name, exit_at });
@@ -96,7 +96,7 @@ impl NetnsWatcher {
         if self.lost.take().is_some() {
             info!("the underlay has an interface again");
         }
-        self.known.insert(link.index, link);
+        self.interfaces.insert(link.index, link);
     }
 }
 
@@ -110,7 +110,8 @@ mod tests {
     }
 
     fn interfaces(known: Vec<Link>) -> NetnsWatcher {
-        let mut interfaces = NetnsWatcher { monitor: None, known: BTreeMap::new(), lost: None };
+        let mut interfaces =
+            NetnsWatcher { monitor: None, interfaces: BTreeMap::new(), lost: None };
         for link in known {
             interfaces.update(link);
         }

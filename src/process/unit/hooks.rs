@@ -47,12 +47,14 @@ pub(crate) fn link_sockets() -> io::Result<()> {
 /// # Errors
 /// The error of the file system. Only root may do this.
 pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
-    let own = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
+    let service_directory = root.join(SERVICE_DIRECTORY.trim_start_matches('/'));
     // Use /run instead of /var/run, which can be an absolute symbolic link that leads out of
     // `root`.
-    let shared = root.join("run/wireguard");
-    let Ok(user) = fs::metadata(&own).map(|directory| directory.uid()) else { return Ok(()) };
-    for link in sockets_in(&shared) {
+    let wg_directory = root.join("run/wireguard");
+    let Ok(user) = fs::metadata(&service_directory).map(|directory| directory.uid()) else {
+        return Ok(());
+    };
+    for link in sockets_in(&wg_directory) {
         if fs::symlink_metadata(&link).is_ok_and(|metadata| metadata.uid() == user)
             && !is_served(&link)
         {
@@ -61,10 +63,10 @@ pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
             let _ = fs::remove_file(link);
         }
     }
-    for socket in sockets_in(&own).filter(|socket| is_served(socket)) {
-        let link = shared.join(socket.file_name().unwrap_or_default());
+    for socket in sockets_in(&service_directory).filter(|socket| is_served(socket)) {
+        let link = wg_directory.join(socket.file_name().unwrap_or_default());
         if !is_served(&link) {
-            DirBuilder::new().recursive(true).mode(0o700).create(&shared)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(&wg_directory)?;
             let _ = fs::remove_file(&link);
             fs::hard_link(socket, link)?;
         }

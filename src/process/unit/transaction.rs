@@ -21,17 +21,17 @@ pub(crate) struct Transaction<'a> {
     interface: &'a str,
     config: &'a Path,
     /// The service's `ActiveState` at the beginning.
-    state: String,
+    initial_state: String,
     was_enabled: bool,
     had_firewall: bool,
     /// The former contents of the changed files, in the order of the changes.
-    saved: Vec<(PathBuf, Saved)>,
+    saved_files: Vec<(PathBuf, SavedFile)>,
     has_restarted: bool,
     has_reloaded: bool,
     has_changed_enablement: bool,
 }
 
-enum Saved {
+enum SavedFile {
     /// The file did not exist. The path is its nearest existing ancestor, up to which a rollback
     /// removes new directories.
     Absent(PathBuf),
@@ -47,10 +47,10 @@ impl<'a> Transaction<'a> {
             unit,
             interface,
             config,
-            state: show("ActiveState")?.trim().to_owned(),
+            initial_state: show("ActiveState")?.trim().to_owned(),
             was_enabled: show("UnitFileState")?.trim() == "enabled",
             had_firewall: overlay::has_firewall(interface).unwrap_or(true),
-            saved: Vec::new(),
+            saved_files: Vec::new(),
             has_restarted: false,
             has_reloaded: false,
             has_changed_enablement: false,
@@ -67,7 +67,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns true if the service was running, or trying to.
     pub(crate) fn was_started(&self) -> bool {
-        !["inactive", "failed"].contains(&self.state.as_str())
+        !["inactive", "failed"].contains(&self.initial_state.as_str())
     }
 
     pub(crate) fn has_reloaded(&self) -> bool {
@@ -76,7 +76,7 @@ impl<'a> Transaction<'a> {
 
     /// Returns true if a rollback would have nothing to undo.
     pub(crate) fn is_empty(&self) -> bool {
-        self.saved.is_empty() && !self.has_restarted && !self.has_changed_enablement
+        self.saved_files.is_empty() && !self.has_restarted && !self.has_changed_enablement
     }
 
     /// Returns the path of a file beside the last good configuration.
@@ -107,12 +107,12 @@ impl<'a> Transaction<'a> {
 
     fn change(&mut self, path: &Path, act: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let failed = |error| io::Error::other(format!("cannot change {}: {error}", path.display()));
-        let saved = Saved::read(path).map_err(failed)?;
+        let saved = SavedFile::read(path).map_err(failed)?;
         let result = act().map_err(failed);
         // A failed write leaves an existing file unchanged, so there is nothing to undo. For a new
         // file, it may have created directories, which a rollback must remove.
-        if result.is_ok() || matches!(saved, Saved::Absent(_)) {
-            self.saved.push((path.to_owned(), saved));
+        if result.is_ok() || matches!(saved, SavedFile::Absent(_)) {
+            self.saved_files.push((path.to_owned(), saved));
         }
         result
     }
@@ -175,7 +175,7 @@ impl<'a> Transaction<'a> {
             }
         }
 
-        for (path, saved) in self.saved.iter().rev() {
+        for (path, saved) in self.saved_files.iter().rev() {
             let failed =
                 |error| io::Error::other(format!("cannot restore {}: {error}", path.display()));
             errors.extend(saved.restore(path).map_err(failed).err());
@@ -185,7 +185,7 @@ impl<'a> Transaction<'a> {
         if self.has_restarted && self.was_started() {
             // Do not wait for a service that was already failing to start, because it would fail
             // again.
-            let wait = if self.state == "activating" { "--no-block" } else { "--quiet" };
+            let wait = if self.initial_state == "activating" { "--no-block" } else { "--quiet" };
             errors.extend(systemctl(&["restart", wait, self.unit]).err());
         }
         errors
@@ -199,7 +199,7 @@ pub(crate) fn state_file(config: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-impl Saved {
+impl SavedFile {
     fn read(path: &Path) -> io::Result<Self> {
         match path.symlink_metadata() {
             Ok(metadata) if metadata.is_symlink() => Ok(Self::Link(fs::read_link(path)?)),
