@@ -13,7 +13,8 @@ pub(crate) enum Verdict {
     Skipped,
     /// An observation that proves no failure.
     Note,
-    /// Gossip works, but pages can be late, repeated or lost; or a fault that is normal for now.
+    /// Either gossip works but pages can be late, repeated or lost, or a failure is expected at
+    /// this stage of a migration.
     Warning(Cause),
     Failed(Cause),
 }
@@ -50,7 +51,7 @@ impl Summary {
     }
 }
 
-/// A finding with its verdict, which the public [`Outcome`] cannot express.
+/// A finding with its full verdict. The public [`Outcome`] has no variants for warnings and notes.
 pub(crate) struct Entry {
     pub(crate) verdict: Verdict,
     pub(crate) finding: Finding,
@@ -71,7 +72,7 @@ pub struct Finding {
     pub manual: Option<&'static str>,
 }
 
-/// The `result` in `doctor --json`. A warning counts as good, and a note as not checked.
+/// The `result` in `doctor --json`. A warning is reported as `Good`, and a note as `NotChecked`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {

@@ -73,8 +73,8 @@ pub(crate) fn run(sources: &Sources<'_>) -> Result<Report, ClientError> {
 
     thread::sleep(JOIN_TIME);
     let second = pass()?;
-    // Use the second pass only if it has fewer failures. A firewall that rate-limits new
-    // connections may have rejected its probes.
+    // Use the second pass only if it has fewer failures. It can be worse than the first: a firewall
+    // that rate-limits new connections may have rejected the repeated probes.
     Ok(if failures(&second).len() < failures(&first).len() { second } else { first })
 }
 

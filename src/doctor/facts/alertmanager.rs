@@ -19,8 +19,9 @@ const DEFAULT_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(crate) struct Alertmanager {
-    /// `None` if no member can be expected to work: without the overlay interface, for a bare
-    /// device, or if the configuration says that this machine has none.
+    /// The local member. `None` if no member can be expected to work: the overlay interface is
+    /// missing, hushwire runs without a configuration file, or the configuration says that this
+    /// machine has no Alertmanager.
     pub(crate) member: Option<Member>,
     /// Why the namespace of the interface cannot be entered.
     pub(crate) netns_error: Option<&'static str>,
@@ -31,7 +32,8 @@ pub(crate) struct Alertmanager {
     /// The IDs of the containers that gossip without the launcher. Set only while no container has
     /// the interface.
     pub(crate) other_containers: Vec<String>,
-    /// This machine's Alertmanager, if `member` has no member list.
+    /// This machine's Alertmanager, queried wherever it gossips. It is queried only if `member` is
+    /// `None`, or has neither its overlay port nor a member list.
     pub(crate) off_overlay: Option<OffOverlayMember>,
 }
 
@@ -52,8 +54,8 @@ pub(crate) enum Launch {
         fix: String,
     },
     Migrating(Migration),
-    /// The launcher has disabled the gossip port. `fix` is set only if no launcher will restart
-    /// Alertmanager.
+    /// The launcher has disabled the gossip port. `fix` is set only if Alertmanager's parent is not
+    /// a launcher, which would restart it on the overlay.
     Alone {
         fix: Option<String>,
     },
@@ -71,7 +73,7 @@ pub(crate) struct Member {
     pub(crate) flags: Option<Flags>,
     /// Its cluster label; empty if it has none, or the label is unknown.
     pub(crate) label: String,
-    /// The members that it lists; `None` if neither its API nor its gossip port has sent them.
+    /// The members that it lists; `None` if neither its API nor its gossip port returned the list.
     pub(crate) member_list: Option<Alive>,
     /// The gossip address that it advertises to the other members.
     pub(crate) advertised_address: Option<SocketAddr>,
@@ -84,8 +86,8 @@ pub(crate) enum State {
         message: String,
         fix: String,
     },
-    /// Nothing listens on the overlay address. If the cluster is live, the value is the next
-    /// migration step.
+    /// Nothing listens on the overlay address. Holds the next migration step, if a cluster is
+    /// already running outside the overlay.
     Absent(Option<NextStep>),
     /// The kernel accepts connections, but the process responds to none.
     Hung,
@@ -98,7 +100,7 @@ pub(crate) struct OpenPort {
     pub(crate) program: Option<String>,
     /// True if that process is a proxy, such as HAProxy.
     pub(crate) is_proxy: bool,
-    /// True if no interface has its address any more.
+    /// True if no interface has the socket's address any more.
     pub(crate) is_address_gone: bool,
     /// True for an Alertmanager whose gossip `strict` blocks.
     pub(crate) is_cut_off: bool,
@@ -110,7 +112,8 @@ pub(crate) struct OpenPort {
 pub(crate) enum Starter {
     #[default]
     Unknown,
-    /// A systemd unit or a wrapper, with the advice that `attach` has for it.
+    /// A systemd unit or a wrapper, with the advice of `hushwire attach` on how to add the launcher
+    /// to it.
     Known(String),
     /// A container on this host.
     Container(ContainerStart),
@@ -120,8 +123,8 @@ pub(crate) enum ContainerStart {
     /// A wrapper has dropped the launcher's flags. The text is the launcher's advice.
     Wrapped(String),
     WithoutLauncher {
-        /// The argument for `hushwire attach`, which prints the lines to add; `None` for the
-        /// network driver.
+        /// The argument with which `hushwire attach` prints the lines to add to the container's
+        /// definition; `None` if hushwire serves as Docker's network driver.
         attach_target: Option<String>,
     },
     WithLauncher(ContainerId),
@@ -131,11 +134,11 @@ pub(crate) enum ContainerStart {
 
 /// The details of a member that listens on the overlay.
 pub(crate) struct Listening {
-    /// `None` if its flags are unknown, or the member is not an Alertmanager.
+    /// Its cluster timers; `None` if its flags are unknown, or the member is not an Alertmanager.
     pub(crate) timers: Option<Timers>,
     /// The time since it started; `None` if its process is hidden.
     pub(crate) age: Option<Duration>,
-    /// An error completes the sentence "its API …".
+    /// The responses of its API. The error text is worded to follow "its API".
     pub(crate) api: Result<Api, String>,
     /// True if its container's copy of the launcher differs from this binary.
     pub(crate) has_launcher_mismatch: bool,
@@ -144,7 +147,8 @@ pub(crate) struct Listening {
 
 pub(crate) struct Timers {
     pub(crate) source: TimerSource,
-    /// The size of its state in bytes; 0 if that cannot be measured.
+    /// The size in bytes of the state that the member sends in a push/pull exchange; 0 if the size
+    /// cannot be measured.
     pub(crate) state_size: u64,
 }
 
@@ -152,10 +156,10 @@ pub(crate) struct Timers {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimerSource {
     Launcher,
-    /// They are Alertmanager's defaults, because it was started without the launcher.
+    /// Alertmanager's defaults apply, because it was started without the launcher.
     NoLauncher,
-    /// They are Alertmanager's defaults because of `--no-timers` or a wrapper, or for a reason that
-    /// a sidecar cannot see.
+    /// Alertmanager's defaults apply because of `--no-timers` or a wrapper. A sidecar cannot see
+    /// Alertmanager's process, so it reports this variant whatever the reason.
     OptedOut,
 }
 
@@ -181,9 +185,10 @@ pub(crate) struct Metrics {
 /// Alertmanager's own files.
 #[derive(Default)]
 pub(crate) struct Files {
-    /// `None` if it does not exist yet, or the result is uncertain.
+    /// The storage directory; `None` if it does not exist yet, or the access probe is inconclusive.
     pub(crate) storage: Option<Storage>,
-    /// The path of its configuration, if it is a bind-mounted file that was replaced on the host.
+    /// The path of Alertmanager's configuration file, if the file is bind-mounted and has been
+    /// replaced on the host. Alertmanager then still sees the old file.
     pub(crate) replaced_configuration: Option<PathBuf>,
     /// True if the file system of its storage has not responded.
     pub(crate) is_storage_hung: bool,
@@ -236,7 +241,7 @@ pub(crate) enum StrayState {
     Unknown,
 }
 
-/// The rules of `strict` in the installed table, which may differ from the file.
+/// The `strict` rules in the installed firewall table. They may differ from the configuration file.
 #[derive(Default)]
 pub(crate) struct Strict {
     pub(crate) rule: StrictRule,
@@ -274,7 +279,7 @@ impl Alertmanager {
 }
 
 impl Member {
-    /// Returns its details if it listens on the overlay, and responds.
+    /// Returns the member's details, if the member listens on the overlay and responds.
     pub(crate) fn listening(&self) -> Option<&Listening> {
         match &self.state {
             State::Listening(listening) => Some(listening),
@@ -282,7 +287,8 @@ impl Member {
         }
     }
 
-    /// Returns the address that it advertises, if that is not on this machine's overlay interface.
+    /// Returns the member's advertised address, unless it is one of this machine's overlay
+    /// addresses.
     pub(crate) fn wrong_address(&self, config: &Config) -> Option<SocketAddr> {
         self.advertised_address.filter(|address| !config.own_addresses().contains(&address.ip()))
     }
@@ -295,7 +301,8 @@ impl Member {
         self.flags.as_ref().is_some_and(Flags::has_tls)
     }
 
-    /// Returns the value of a flag that is a duration; `None` if it is not set, or hidden.
+    /// Returns the value of a duration flag; `None` if the flag is not set, or the member's flags
+    /// are unknown.
     pub(crate) fn duration(&self, flag: &str) -> Option<Duration> {
         self.flags.as_ref()?.duration(flag)
     }

@@ -48,7 +48,7 @@ impl ClusterView {
             .is_some_and(|index| witness(&self.cluster, &[index], self.own_index).is_some())
     }
 
-    /// Returns the report of a peer, unless another machine relayed it.
+    /// Returns a peer's report if it came from the peer itself, and not through a third machine.
     pub(crate) fn direct_report(&self, peer: &PeerStatus) -> Option<&Report> {
         self.machine(peer).filter(|machine| machine.through.is_none())?.report.as_ref()
     }
@@ -63,8 +63,8 @@ impl ClusterView {
         probe.has_passed() && self.diagnoses_of(&probe.peer).next().is_none()
     }
 
-    /// Returns true if gossip is being lost between this machine and a peer. A faulty spare
-    /// endpoint does not count, because it carries no gossip yet.
+    /// Returns true if gossip is being lost between this machine and a peer. Faults of failover
+    /// endpoints are ignored, because those endpoints carry no gossip yet.
     pub(crate) fn is_gossip_failing(&self, probe: &PeerProbe) -> bool {
         let is_lost = match &probe.tunnel {
             Tunnel::Up { traffic, .. } => {
@@ -88,7 +88,7 @@ impl ClusterView {
             && !self.cluster.machines.iter().enumerate().any(cannot_reach_peer)
     }
 
-    /// Returns the names of the other machines that need the fix of a diagnosis.
+    /// Returns the names of the other machines on which a diagnosis must be fixed.
     pub(crate) fn others_to_fix(&self, diagnosis: &Diagnosis) -> Vec<&str> {
         let machines = self.cluster.machines.iter().enumerate();
         let others =
@@ -154,8 +154,8 @@ impl ClusterView {
         });
     }
 
-    /// Removes the report that no Alertmanager listens at a peer, after a probe has found its
-    /// gossip port open.
+    /// Removes a peer's `NoAlertmanager` diagnosis, after a probe has found the peer's gossip port
+    /// open.
     fn remove_no_alertmanager(&mut self, peer: &PeerStatus) {
         let Some(index) = self.index(peer) else { return };
         self.diagnoses
@@ -166,8 +166,8 @@ impl ClusterView {
     /// the same or a higher rank.
     fn add_diagnosis(&mut self, peer: &PeerStatus, cause: Cause) {
         let Some(index) = self.index(peer) else { return };
-        // `NoAlertmanager` does not count: it may be about this machine, and would then not explain
-        // how the peer has replied.
+        // Ignore an existing `NoAlertmanager` diagnosis: it may be about this machine, and so not
+        // explain what the probe found at the peer.
         let explains = |known: &Diagnosis| {
             known.kind.rank() >= cause.rank() && known.kind != Cause::NoAlertmanager
         };
@@ -194,7 +194,7 @@ impl ClusterView {
     }
 }
 
-/// Returns a cluster of the peers in a status.
+/// Builds a cluster from the peers in a status, with no report for any of them.
 fn cluster_without_reports(status: &Status) -> ClusterState {
     let machines =
         status.peers.iter().map(|peer| machine_without_report(&peer.name, &peer.public_key));
@@ -205,8 +205,8 @@ fn machine_without_report(name: &Option<String>, public_key: &str) -> Machine {
     Machine { name: name.clone(), public_key: public_key.to_owned(), through: None, report: None }
 }
 
-/// Returns the index of this machine. If it is missing, it is inserted at the position of its
-/// `[[peer]]` block.
+/// Returns the index of this machine in `machines`. Inserts this machine first if it is missing, at
+/// the position that its `[[peer]]` block has in the file.
 fn find_or_insert_own(machines: &mut Vec<Machine>, facts: &Facts, status: &Status) -> usize {
     let own_interface = facts.config.as_ref().map(|config| &config.interface);
 
@@ -248,8 +248,8 @@ fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMa
     indices
 }
 
-/// Replaces the report of this machine with its status, so that the diagnoses agree with the other
-/// checks.
+/// Rebuilds this machine's report from `status`. The other checks use the same status, so the
+/// diagnoses then agree with them.
 fn set_own_report(
     cluster: &mut ClusterState,
     own_index: usize,

@@ -14,9 +14,11 @@ pub(crate) struct Containers {
     pub(crate) missing_drop_in: Option<MissingDropIn>,
     /// Set if the service cannot use the configured Docker socket, even with the drop-in.
     pub(crate) unusable_socket: Option<UnusableSocket>,
-    /// Why Docker has not listed the containers, unless that is normal or reported elsewhere.
+    /// Why Docker has not listed the containers. `None` also if Docker's socket does not exist, or
+    /// another check reports the same error.
     pub(crate) error: Option<String>,
-    /// `None` if this machine does not follow the Docker guide, or Docker's answer is ambiguous.
+    /// The containers to compare with the Docker guide. `None` if this machine does not follow that
+    /// guide, or Docker's answer is ambiguous.
     pub(crate) setup: Option<Setup>,
     pub(crate) bad_references: Vec<VolumesFrom>,
     /// The containers whose `--volumes-from` refers to themselves. Read from Docker's state files
@@ -28,7 +30,7 @@ pub(crate) struct MissingDropIn {
     pub(crate) unit: String,
     /// The configured container, such as `docker:alertmanager`.
     pub(crate) netns: String,
-    /// True if the unit has the drop-in, and only the running service lacks it.
+    /// True if the drop-in is installed, but the service has not been restarted with it.
     pub(crate) is_installed: bool,
 }
 
@@ -58,7 +60,8 @@ pub(crate) struct Setup {
 #[derive(Default)]
 pub(crate) struct Container {
     pub(crate) details: Details,
-    /// True if it should run, and has the launcher for this overlay.
+    /// True if the container is meant to be running, and starts through the launcher with this
+    /// overlay's configuration.
     pub(crate) is_set_up_for_overlay: bool,
     pub(crate) gets_interface: bool,
     /// The path of the launcher in its command.
@@ -66,8 +69,8 @@ pub(crate) struct Container {
     /// True if that launcher has `--wait`.
     pub(crate) has_wait_option: bool,
     pub(crate) mounts_launcher: bool,
-    /// True if the launcher can read the overlay addresses there, from the state directory or the
-    /// configuration file.
+    /// True if the launcher can read the overlay addresses inside the container, from the state
+    /// directory or the configuration file.
     pub(crate) finds_addresses: bool,
     /// True if the launcher has started its Alertmanager on the overlay.
     pub(crate) is_on_overlay: bool,
@@ -79,7 +82,8 @@ pub(crate) struct Container {
     pub(crate) stops_too_fast: bool,
 }
 
-/// A container that the Docker guides of 0.6 and 0.7 have left with a bad `--volumes-from`.
+/// A container with a bad `--volumes-from`, which results from following the Docker guide of
+/// version 0.6 or 0.7.
 pub(crate) struct VolumesFrom {
     pub(crate) name: String,
     pub(crate) reference: BadReference,

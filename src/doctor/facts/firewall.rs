@@ -14,8 +14,8 @@ pub(crate) struct Firewalls {
     /// True if hushwire's own filter keeps refusing inbound packets.
     ///
     /// This distinguishes a redirect of the gossip port from a firewall drop. Both make the
-    /// daemon's ingress probes fail, but a redirect changes their port first, so the filter refuses
-    /// and counts them.
+    /// daemon's ingress probes fail. But a redirect rewrites the probes' port first, so hushwire's
+    /// filter refuses the probes and counts them.
     pub(crate) is_filter_refusing: bool,
 }
 

@@ -1,5 +1,5 @@
-//! The observations of the gossip with the healthy peers. Only their members can be expected in the
-//! cluster.
+//! The observations of the gossip with the healthy peers. Only the members of healthy peers can be
+//! expected in the cluster.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,8 +9,9 @@ pub(crate) struct Gossip {
     /// The member with the longest round trip, if two measurements have exceeded Alertmanager's
     /// probe timeout.
     pub(crate) slow_peer: Option<SlowPeer>,
-    /// `None` without a member list, or while a member is outside the overlay, because that member
-    /// would be reported a second time, as missing.
+    /// The comparison of the peers with the member list; `None` if there is no member list. Also
+    /// `None` while a member is outside the overlay: that member has its own finding, and the
+    /// comparison would report it again as missing.
     pub(crate) listing: Option<MemberListing>,
     /// The clusters on the gossip ports after the first, such as Grafana's.
     pub(crate) other_ports: Vec<OtherPort>,
@@ -43,15 +44,15 @@ pub(crate) struct MissingMember {
     pub(crate) address: SocketAddr,
     pub(crate) here: Response,
     pub(crate) there: Response,
-    /// True if it refuses our cluster label, and accepts a request without one.
+    /// True if the remote member refuses our cluster label, and accepts a request without a label.
     pub(crate) has_no_label: bool,
 }
 
 /// How a gossip port responds to a state request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Response {
-    /// The member sends its state. The value is its name, which is known if it advertises the
-    /// queried address.
+    /// The member sends its state. Holds the member's name, if the member advertises the queried
+    /// address.
     State(Option<String>),
     Tls,
     /// The member closes the connection, as memberlist does on a wrong label.
@@ -72,9 +73,11 @@ pub(crate) enum OtherCluster {
     Unlisted,
     Listed {
         joined_peers: Vec<String>,
-        /// The other healthy peers whose port accepts a connection.
+        /// The healthy peers that are not in the member list, although their port accepts a
+        /// connection.
         listening_peers: Vec<String>,
-        /// The other healthy peers whose port neither accepts nor refuses a connection.
+        /// The healthy peers that are not in the member list, and whose port neither accepts nor
+        /// refuses a connection.
         silent_peers: Vec<String>,
     },
 }

@@ -16,22 +16,22 @@ pub(crate) struct Host {
     pub(crate) is_driver: bool,
 
     // Observed while hushwire is stopped.
-    /// The container in which `hushwire run` uses this host's file.
+    /// The container in which `hushwire run` runs with this host's configuration file.
     pub(crate) run_container: Option<ContainerId>,
     /// Why `/dev/net/tun` cannot be opened.
     pub(crate) tun_error: Option<String>,
-    /// The hint that follows the start command if the command needs systemd, and systemd is not
-    /// running.
+    /// A hint to append to the advice on starting hushwire. Empty unless the start command needs
+    /// systemd, and systemd is not running.
     pub(crate) systemd_hint: &'static str,
 
     // Observed while hushwire runs.
     /// hushwire's unit, if it would not start at the next boot.
     pub(crate) disabled_unit: Option<String>,
-    /// Set if the file has changed since it was loaded. The text names the peers that were removed
-    /// from it.
+    /// Set if the configuration file has changed since it was loaded. Holds the names of the peers
+    /// that are still in use, but no longer in the file.
     pub(crate) config_drift: Option<String>,
     pub(crate) preshared_keys: PresharedKeys,
-    /// The disabled sysctls that forwarding to the networks behind this machine needs.
+    /// The sysctls that are off, but are needed to forward to the networks behind this machine.
     pub(crate) missing_forwarding: Vec<&'static str>,
     /// By how much the clock was set back since the configuration was loaded.
     pub(crate) clock_step: Option<Duration>,
@@ -55,7 +55,7 @@ pub(crate) enum Table {
     #[default]
     Installed,
     Missing,
-    /// This process may not read it.
+    /// This process lacks the privileges to read the table.
     Denied,
     /// The kernel refuses nf_tables, with this error.
     Refused(String),

@@ -39,7 +39,8 @@ pub(crate) struct Facts {
     pub(crate) config: Option<Config>,
     /// The public key that belongs to the private key file, if that can be read.
     pub(crate) public_key: Option<String>,
-    /// The conflicts of the file with this machine, each with its fix.
+    /// The conflicts between the configuration file and this machine, such as a port that is in
+    /// use. Each includes its fix.
     pub(crate) conflicts: Vec<Warning>,
     /// The path of the last good configuration.
     pub(crate) last_good_path: PathBuf,
@@ -51,8 +52,8 @@ pub(crate) struct Daemon {
     pub(crate) state: DaemonState,
     /// The reports of all machines; `None` if the daemon cannot provide them.
     pub(crate) cluster: Option<ClusterState>,
-    /// Why the request for the reports has failed. `None` for an older daemon that does not support
-    /// the request.
+    /// Why the request for the reports has failed. An older daemon that does not support the
+    /// request is not an error, so both this field and `cluster` are then `None`.
     pub(crate) cluster_error: Option<ClientError>,
 }
 
@@ -83,7 +84,7 @@ impl Facts {
         self.config.as_ref().map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port)
     }
 
-    /// Returns true if the member belongs in a container, and no container has the interface.
+    /// Returns true if the member should run in a container, but no container has the interface.
     /// `is_driver` is true if hushwire serves as Docker's network driver.
     pub(crate) fn awaits_container(&self, is_driver: bool) -> bool {
         let (Some(config), Some(status)) = (&self.config, self.status()) else { return false };

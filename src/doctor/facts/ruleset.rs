@@ -1,7 +1,7 @@
 //! The rules of the host's firewalls, parsed from the listings of nft and of legacy iptables.
 //!
-//! A rule that the parser does not understand never matches, so it is never blamed. If such a rule
-//! accepts a packet, a later drop rule can be blamed wrongly.
+//! A rule that the parser does not understand never matches, so it is never blamed. But if such a
+//! rule in fact accepts a packet, a later drop rule can be blamed wrongly.
 
 use std::net::IpAddr;
 
@@ -63,7 +63,7 @@ struct CountedDrop {
 /// The verdict of a chain on a packet.
 enum ChainVerdict<'a> {
     Accepted,
-    /// This rule of this chain drops the packet because of its source or destination address.
+    /// The given rule of the given chain drops the packet by its source or destination address.
     Dropped(&'a Chain, &'a Rule),
 }
 
@@ -129,7 +129,7 @@ impl Ruleset {
     }
 
     /// Returns whether the operator's own nftables rules deny one direction by default; `None` if
-    /// they can drop nothing there. The tables that iptables manages do not count.
+    /// those rules can drop nothing in that direction. Ignores the tables that iptables manages.
     pub(crate) fn denies_by_default(&self, direction: Direction) -> Option<bool> {
         let iptables_chain = direction.hook().to_uppercase();
         let is_native = |table: &&Table| {
@@ -192,7 +192,8 @@ impl Table {
 
 impl Chain {
     fn can_drop(&self) -> bool {
-        // The verdict can also be part of a word, as in a verdict map.
+        // Search the text rather than the words: a verdict map joins its verdicts with other values
+        // into one word.
         let may_drop = |rule: &Rule| rule.text.contains("drop") || rule.text.contains("reject");
         self.has_drop_policy || self.rules.iter().any(may_drop)
     }
@@ -274,8 +275,8 @@ fn matches_interface(pattern: &str, interface: &str) -> bool {
         .map_or(pattern == interface, |prefix| interface.starts_with(prefix))
 }
 
-/// Parses the listing of a chain, which starts at its name. `table` has the named sets to which its
-/// rules may refer.
+/// Parses the listing of a chain, which starts at its name. `table` is the listing of the whole
+/// table, which defines the named sets that the chain's rules may refer to.
 fn nft_chain(listing: &str, table: &str) -> Chain {
     let mut lines = listing.lines().take_while(|line| *line != "\t}").map(str::trim);
     let name = lines.next().unwrap_or_default().trim_end_matches(" {").to_owned();

@@ -22,7 +22,8 @@ pub(crate) struct OwnedContainer {
 pub(crate) struct Unit {
     pub(crate) name: String,
     pub(crate) boot: Boot,
-    /// Whether systemd restarts Alertmanager after a crash; `None` if the unit runs a supervisor.
+    /// Whether systemd restarts Alertmanager after a crash. `None` if the unit runs Alertmanager
+    /// through a process supervisor, so that systemd would not see the crash.
     pub(crate) restarts: Option<bool>,
 }
 
@@ -38,12 +39,14 @@ pub(crate) enum Boot {
 }
 
 impl OwnedContainer {
-    /// Returns true if its restart policy starts it at boot, even after a reload by SIGHUP.
+    /// Returns true if the restart policy starts the container at boot, even after a reload by
+    /// SIGHUP, which Docker treats as a manual stop.
     pub(crate) fn starts_at_boot(&self) -> bool {
         self.details.restart_policy() == "always"
     }
 
-    /// Returns true if Docker or podman restarts it after a crash, even after a reload by SIGHUP.
+    /// Returns true if Docker or podman restarts the container after a crash, even after a reload
+    /// by SIGHUP.
     pub(crate) fn restarts(&self) -> bool {
         self.details.has_restart_policy() && (self.is_podman || self.details.has_stop_signal())
     }

@@ -20,8 +20,8 @@ pub(crate) struct Supervisor {
     /// Another program that listens on the gossip port, unless the probe of Alertmanager has
     /// already found it.
     pub(crate) port_holder: Option<PortHolder>,
-    /// The Alertmanager flags that the operator has given, if `hushwire run` has
-    /// `--migrate=listen`.
+    /// The Alertmanager flags that the operator has given. Set only during the first deploy of a
+    /// migration, in which `hushwire run` has `--migrate=listen`.
     pub(crate) first_deploy_flags: Option<Flags>,
     pub(crate) files: Files,
     /// The key files that Alertmanager's user can read.

@@ -33,8 +33,8 @@ pub(crate) struct Tunnels {
 pub(crate) struct PeerProbe {
     pub(crate) peer: PeerStatus,
     pub(crate) tunnel: Tunnel,
-    /// The faults of its TCP endpoints, which are tried if the peer is silent or its fallback is
-    /// down.
+    /// The faults of the peer's TCP endpoints. The endpoints are probed only if the peer is silent,
+    /// or its TCP fallback is down.
     pub(crate) tcp_faults: Vec<Fault>,
     /// True if this machine's own drops explain the peer's silence or packet loss.
     pub(crate) is_dropped_here: bool,
@@ -45,15 +45,16 @@ pub(crate) enum Tunnel {
     Connecting,
     /// This machine routes the peer's overlay address outside the tunnel.
     Misrouted(IpAddr),
-    /// Nothing arrives from the peer. Each entry is the fault of one path; `None` if this machine
-    /// has found no fault.
+    /// Nothing arrives from the peer. Has one entry per path: its fault, or `None` if none was
+    /// found on that path.
     Silent(Vec<Option<Fault>>),
     /// The running hushwire has identified the cause, so nothing was probed.
     Diagnosed,
     Up {
         /// The faults of the endpoints to which the peer would fail over.
         spare_faults: Vec<Fault>,
-        /// `None` if either machine lacks its interface.
+        /// The results of the probes through the tunnel; `None` if either machine lacks its
+        /// interface.
         traffic: Option<Traffic>,
     },
 }
@@ -100,7 +101,8 @@ pub(crate) struct Traffic {
     /// How the peer's gossip port has responded to a connection.
     pub(crate) port: GossipPort,
     pub(crate) pings: Result<Replies, NoPings>,
-    /// The gaps in the peer's sequence numbers during the probes.
+    /// The number of the peer's datagrams that were lost during the probes, counted from the gaps
+    /// in its sequence numbers.
     pub(crate) lost_datagrams: u64,
 }
 
@@ -140,7 +142,7 @@ pub(crate) type Endpoints = Vec<BTreeSet<IpAddr>>;
 
 #[derive(Default)]
 pub(crate) struct Underlay {
-    /// `None` if the file has no block for this machine.
+    /// This machine's endpoints; `None` if the file has no `[[peer]]` block for this machine.
     pub(crate) own: Option<Endpoints>,
     /// The other machines, by their names.
     pub(crate) peers: BTreeMap<String, Endpoints>,
@@ -200,8 +202,8 @@ impl Traffic {
         self.pings.as_ref().ok().copied().filter(|replies| replies.count > 0)
     }
 
-    /// Returns true if datagrams were lost. Gaps do not count if the small pings pass: then only
-    /// large datagrams were lost, which [`Self::drops_large`] covers.
+    /// Returns true if datagrams were lost. Returns false if the small pings pass: then only large
+    /// datagrams were lost, which [`Self::drops_large`] reports.
     pub(crate) fn has_loss(&self) -> bool {
         self.lost_datagrams >= LOSS_THRESHOLD as u64
             && self.pings.as_ref().ok().is_none_or(Replies::is_lossy)
