@@ -66,7 +66,9 @@ impl Section<'_> {
 
     /// Returns the single failure for a member that does not listen on the overlay.
     fn not_listening(&self, next_step: Option<&NextStep>) -> Check {
-        // A sidecar that shares the member's PID namespace can see the first deploy's `--migrate`.
+        // Report the launcher's outcome, except during a sidecar's first deploy. A sidecar that
+        // shares the member's PID namespace sees `--migrate` then, but `open_port_failure` has the
+        // specific advice for that case.
         if let Some(launch) = &self.seen.alertmanager.launch
             && !(matches!(launch, Launch::Migrating(_)) && self.may_be_first_deploy())
         {
@@ -111,8 +113,8 @@ impl Section<'_> {
         }
         checks.extend(members::checks(facts, config, seen, member));
 
-        // `strict` would cut off a member that has not migrated. We can rule that out only if the
-        // local member is in the cluster, and we have its member list.
+        // `strict` would cut off a member that has not migrated. So propose it only if we can rule
+        // out such a member, which needs the member list of a local member that is in the cluster.
         let may_propose_strict = member.member_list.is_some()
             && !self.runs_alone()
             && !seen.alertmanager.strays.iter().any(|stray| stray.may_be_live());

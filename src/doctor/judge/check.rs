@@ -46,19 +46,21 @@ pub(super) struct Check {
     pub(super) verdict: Verdict,
     pub(super) message: String,
     fix: Fix,
-    /// The text for the summary, if this finding can keep the member down or lose its silences.
+    /// The text for the summary's answer about the next start. Set if the problem can keep the
+    /// member from starting again, or lose its silences.
     pub(super) risk: Option<String>,
 }
 
-/// The advice of a check. A deployment may replace only `steps`, so findings about the cause belong
-/// in the other fields.
+/// The advice of a check. Outside a host, `steps` may be replaced with advice for that deployment.
+/// Text that must always be printed, such as a likely cause, belongs in the other fields.
 #[derive(Clone, Debug, Default)]
 struct Fix {
     /// The start of the first sentence, such as "the likely cause is …. Otherwise, ".
     prefix: String,
     /// Empty if there is nothing to do.
     steps: String,
-    /// Set if the steps are written for a host, and other deployments may replace them.
+    /// The advice that replaces `steps` in deployments other than a host; `None` if `steps` always
+    /// apply.
     advice: Option<Advice<'static>>,
     /// The sentences after the steps.
     hints: Vec<String>,
@@ -95,7 +97,8 @@ impl Check {
         Self::failed(cause, Context { machine: THIS_MACHINE, peer: "", detail })
     }
 
-    /// Returns a failure with a custom message, and custom steps for a host.
+    /// Returns a failure with a custom message and custom steps. The steps are written for a host,
+    /// and other deployments may replace them.
     pub(super) fn diagnosed(
         cause: Cause,
         message: impl Into<String>,

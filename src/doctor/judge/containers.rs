@@ -108,8 +108,8 @@ pub(super) fn unpublish_fix(facts: &Facts, containers: &Containers) -> Option<St
     })
 }
 
-/// Lists the running Alertmanager containers if the member's container is missing. They may belong
-/// to another team, so this is only a hint.
+/// Returns a hint that names the running Alertmanager containers, if the member's container is
+/// missing. It is only a hint, because those containers may belong to another team.
 pub(super) fn candidates_hint(facts: &Facts, containers: &Containers) -> Option<String> {
     let config = facts.config.as_ref()?;
     let setup = containers.setup.as_ref().filter(|_| containers.member().is_none())?;
@@ -252,8 +252,8 @@ fn broken_definition(config: &Config, setup: &Setup, member: &Container) -> Opti
         return Some(setup_failure(&format!("container {name} cannot start: {error}"), fix));
     }
 
-    // Report a missing `--config.file` only if all flags are visible. A script or an `@file` may
-    // add it.
+    // Report a missing `--config.file` only if all flags are visible, because a script or an
+    // `@file` argument may add the flag.
     let command = details.command();
     let is_direct =
         command.first().is_some_and(|first| Some(Path::new(first)) == launcher.as_deref());
@@ -335,7 +335,8 @@ fn risks(config: &Config, setup: &Setup, member: &Container) -> Vec<Check> {
     risks
 }
 
-/// Returns the finding for a bad `--volumes-from`. Its fix keeps the storage.
+/// Returns the finding for a bad `--volumes-from`. The suggested fix preserves Alertmanager's
+/// storage.
 fn bad_reference(VolumesFrom { name, reference, replacement }: &VolumesFrom) -> Check {
     let mut fix = "on one machine at a time, two minutes apart, remove it without its volumes, and create it again without \
         --volumes-from."

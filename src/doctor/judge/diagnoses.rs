@@ -1,5 +1,5 @@
-//! The failures that follow from the reports of all machines, each under the machine that needs the
-//! fix.
+//! The failures that follow from the reports of all machines. Each is listed under the machine that
+//! needs the fix.
 
 use super::check::{Check, Subject};
 use super::{firewall, likely};
@@ -62,8 +62,8 @@ fn subject(view: &ClusterView, diagnosis: &Diagnosis) -> Subject {
 fn redirect(facts: &Facts, firewall_fix: &str) -> Check {
     let port = facts.gossip_port();
     let context = Context { detail: &port.to_string(), ..Context::default() };
-    // Offer the firewall's fix too. The filter's count does not prove a redirect, because it also
-    // rises when a peer sends to a port that the filter refuses.
+    // Offer the firewall's fix too. The filter's rising count of refused packets does not prove a
+    // redirect: it also rises when a peer sends to a port that the filter does not allow.
     let fix = format!("{}. If there is none, {firewall_fix}", Cause::Redirect.fix(context));
     Check::failed(Cause::Redirect, context)
         .with_fix(Advice::ExemptPort(port).or(&facts.deployment, fix))

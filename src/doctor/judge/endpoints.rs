@@ -49,7 +49,7 @@ pub(super) fn spare(peer: &PeerStatus, faults: &[Fault]) -> Vec<Check> {
     vec![Check::note(format!("{silent} did not answer when last tried"))]
 }
 
-/// Returns why a peer that is up has no TCP connection.
+/// Returns the failure for a peer that is up, but whose TCP fallback is down.
 pub(super) fn fallback(peer: &PeerStatus, faults: &[Fault]) -> Check {
     if faults.is_empty() {
         let detail = "its port is open, but no handshake has succeeded there";
@@ -60,8 +60,8 @@ pub(super) fn fallback(peer: &PeerStatus, faults: &[Fault]) -> Check {
     let messages: Vec<_> = failures.iter().map(|failure| failure.message.as_str()).collect();
     let summary = failure(Cause::NoTcpFallback, peer, &messages.join("; "));
 
-    // Skip the usual fix for a refused connection, which is to start hushwire on the peer: the peer
-    // is up.
+    // The usual fix for a refused connection is to start hushwire on the peer. Skip that fix,
+    // because this peer is already up.
     let is_refused = faults.iter().any(|fault| matches!(fault, Fault::TcpRefused(_)));
     match failures.first().and_then(Check::cause).filter(|_| !is_refused) {
         Some(first) => {

@@ -1,5 +1,5 @@
-//! The advice for a host firewall that drops gossip. Following it once must be enough, for TCP and
-//! UDP alike, and must open no more than gossip needs.
+//! The advice for a host firewall that drops gossip. The advice must fix both TCP and UDP in one
+//! go, and must open no more than gossip needs.
 
 use super::check::Check;
 use crate::doctor::facts::Facts;
@@ -47,8 +47,8 @@ pub(super) fn overlay_fix(
     let quotes_rule = exemption.is_some();
     let mut text = exemption.unwrap_or_else(|| traffic.advice(firewalls.of(direction), "here"));
 
-    // After this fix, another rule may still drop the traffic, so also cover each direction that
-    // denies by default.
+    // After this fix, a default-deny policy may still drop the traffic. So add advice for such a
+    // policy in the opposite direction, and in this direction if the fix only quotes a rule.
     for direction in quotes_rule.then_some(direction).into_iter().chain([direction.opposite()]) {
         let mut default_deny_firewalls = firewalls.of(direction).to_vec();
         default_deny_firewalls.retain(|firewall| firewall.denies_by_default);
@@ -91,7 +91,7 @@ struct AllowedTraffic<'a> {
     direction: Direction,
     /// A peer's interface is assumed to have this name too: machines usually share one file.
     interface: &'a str,
-    /// The gossip port, unless `[filter]` makes it safe to allow the whole interface.
+    /// The gossip port; `None` to allow the whole interface, which is safe with `[filter]`.
     port: Option<u16>,
 }
 
@@ -129,7 +129,8 @@ fn tools(firewalls: &[Firewall]) -> impl Iterator<Item = &Tool> {
 }
 
 /// Returns advice that quotes the local rule that drops the overlay's addresses, if there is one.
-/// Adding an accept rule does not help: it would be evaluated too late, or would not persist.
+/// The advice is to change that rule, because a new accept rule would be evaluated too late, or
+/// would not persist.
 fn address_rule_fix(
     facts: &Facts,
     firewalls: &Firewalls,
@@ -196,7 +197,8 @@ impl Tool {
         }
     }
 
-    /// Returns a clause that says where a rule belongs, unless its command takes care of that.
+    /// Returns a clause that says where to put a rule, or to save it. Empty for ufw and firewalld,
+    /// whose commands do both.
     fn placement(&self, direction: Direction) -> String {
         match self {
             Self::Ufw { .. } | Self::Firewalld => String::new(),

@@ -22,8 +22,7 @@ const NOT_ENABLED_RISK: &str = "hushwire is not enabled, so after a reboot Alert
 const NO_FILE_FIX: &str = "copy the shared file there, or name another file with --config. If there is none yet, \
     create it with `hushwire init`, as the README shows";
 
-/// Returns the failure for a command that was typed on the host, although the tunnel is in a
-/// container.
+/// Returns the failure for running `doctor` on the host while hushwire runs in a container.
 pub(super) fn runs_in_container(container: &ContainerId) -> Check {
     Check::diagnosed(Cause::NotRunning, RUNS_IN_CONTAINER, exec_fix(container))
 }
@@ -151,7 +150,7 @@ fn version(status: &Status) -> Check {
     }
 }
 
-/// Checks that the file is valid and loaded.
+/// Checks that the configuration file is valid and loaded.
 fn config_file(facts: &Facts, loaded: &ConfigurationStatus, host: &Host) -> Check {
     if let Some(errors) = &facts.errors {
         return invalid_file(errors);

@@ -1,4 +1,5 @@
-//! Names the likely cause of a silent peer, where the configuration or a kernel setting shows one.
+//! Names the likely cause of a peer's silence, if the configuration or a kernel setting suggests
+//! one.
 //!
 //! A likely cause is only a guess, so it extends the fix, and changes neither the message nor the
 //! exit status.
@@ -30,8 +31,8 @@ pub(super) fn explain(failure: Check, facts: &Facts, underlay: &Underlay) -> Che
 }
 
 fn is_unexplained(cause: Cause) -> bool {
-    // "Port unreachable" explains nothing either: it may come from a router that does not forward
-    // the datagram.
+    // Treat "port unreachable" like silence: the ICMP error may come from a router that does not
+    // forward the datagram, rather than from the peer.
     matches!(cause, Cause::NeverConnected | Cause::PortUnreachable)
         || cause.is_silence() && cause != Cause::TcpSilent
 }

@@ -32,7 +32,8 @@ pub(super) fn checks(
     for machine in stale(listed).iter().filter_map(|address| machine_at(config, address.ip())) {
         checks.push(Check::failed_here(Cause::StaleMember, &machine));
     }
-    // While a peer is unhealthy, an unknown address may be that peer's.
+    // Report unknown addresses only if all peers are healthy. Otherwise, such an address may belong
+    // to an unhealthy peer.
     if listing.has_all_peers {
         let addresses: BTreeSet<_> = listed.iter().map(|(address, _)| *address).collect();
         for unknown in addresses.iter().filter(|address| machine_at(config, address.ip()).is_none())
@@ -122,8 +123,8 @@ fn describe_member_named(member: &Member, name: &str) -> Option<String> {
     Some(format!("{place}: {name:?}"))
 }
 
-/// Returns true if no `--cluster.peer` can refer to this address. A flag with a host name counts as
-/// a possible match.
+/// Returns true if no `--cluster.peer` flag can refer to this address. Returns false if any of
+/// these flags has a host name, which might resolve to the address.
 fn lacks_peer_flag(member: &Member, address: SocketAddr) -> bool {
     let is_other = |flag: &String| parse_address(flag).is_some_and(|peer| peer != address);
     member.flags.as_ref().is_some_and(|flags| flags.peers().iter().all(is_other))

@@ -1,7 +1,8 @@
 //! Finds causes of duplicate or late pages in a complete cluster: Alertmanager's configuration, its
 //! receivers and its alerts.
 //!
-//! hushwire cannot prevent any of these, and the operator may intend them. So they are warnings.
+//! These findings are only warnings: hushwire cannot prevent them, and the operator may intend
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,8 +25,8 @@ const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
 struct ClusterSize {
     /// The number of members that the file expects or that Alertmanager lists, whichever is larger.
     members: usize,
-    /// The number of expected members that Alertmanager does not list. That many failed peers in
-    /// its metrics need no warning.
+    /// The number of expected members that Alertmanager does not list. Alertmanager's metrics count
+    /// these members as failed peers, so only failed peers beyond this number get a warning.
     absent_members: usize,
 }
 
@@ -78,7 +79,8 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
 
 /// Lists the causes that [`checks`] has ruled out. It cannot detect other causes of duplicates.
 fn describe_checked(member: &Member, age: Option<Duration>) -> String {
-    // A member that is absent counts as a failed peer too, but its address is not stale.
+    // Say "stale peer addresses" rather than "failed peers": there may still be failed peers,
+    // because each absent member is one.
     let checked = "it has no short group_interval, stale peer addresses, failed notifications or replica labels";
     if member.flags.is_none() {
         format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")

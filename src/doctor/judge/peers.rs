@@ -80,14 +80,14 @@ fn up(facts: &Facts, status: &Status, view: &ClusterView, peer: &PeerStatus) -> 
     let check = Check::passed(format!("up, last datagram {age} ago"));
     let files = view.direct_report(peer).zip(status.configuration.as_ref());
     match files.filter(|(there, here)| there.configuration != here.hash) {
-        // A report has only the hash of the text. Even different settings are no failure, because
-        // some settings may be specific to a machine.
+        // A report has only a hash of the file's text, so we cannot tell what differs. Do not fail:
+        // even a different setting may be intended for that machine.
         Some(_) if !matches!(facts.deployment, Deployment::Pod(_)) => check.with_fix(
             "the text of its configuration file differs from ours, perhaps only in comments or layout",
         ),
         // In Kubernetes, each site renders its own file, and only the `[[peer]]` blocks must agree.
-        // A report lists only the machines that both ends know, so a shorter list means different
-        // blocks.
+        // The peer's report lists only the machines that both files contain, so fewer peers than in
+        // our status means that the blocks differ.
         Some((there, _)) if there.peers.len() < status.peers.len() => {
             check.with_fix("it has different peer blocks: give the chart the same peers at all sites")
         }
@@ -180,7 +180,8 @@ fn packet_loss(probe: &PeerProbe, traffic: &Traffic) -> Check {
     }
 }
 
-/// Checks the TCP fallback. Its failures do not explain why UDP fails.
+/// Checks the TCP fallback. A failure here is reported in addition to a UDP failure, and does not
+/// explain that failure.
 fn tcp_fallback(daemon: &Daemon, probe: &PeerProbe) -> Vec<Check> {
     let PeerProbe { peer, tcp_faults, tunnel, .. } = probe;
     match daemon.state.fallback(peer) {
@@ -194,8 +195,8 @@ fn tcp_fallback(daemon: &Daemon, probe: &PeerProbe) -> Vec<Check> {
     }
 }
 
-/// Compares a peer's clock with ours. Alertmanager assumes that they agree, and does not notice if
-/// they do not.
+/// Compares a peer's clock with ours. Alertmanager assumes that the members' clocks agree, and does
+/// not detect an offset.
 ///
 /// Returns `None` if either machine has no Alertmanager, or if the peer's failure already explains
 /// why its time is unknown.

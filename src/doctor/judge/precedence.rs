@@ -1,8 +1,8 @@
 //! The precedence table: a root cause hides or downgrades the failures that are its symptoms.
 //!
-//! Only a failure on this machine takes precedence, and only while it is itself still in the list.
-//! The rows apply from top to bottom, and no row affects a failure that an earlier row has relied
-//! on. So whatever is hidden, the failure that explains it is printed.
+//! Only a failure on this machine can be a root cause, and only if no earlier row has hidden it.
+//! The rows apply from top to bottom, and no row affects a failure that an earlier row has used as
+//! a root cause. So for each hidden failure, the failure that explains it is printed.
 
 use super::check::{Check, Subject};
 use crate::cause::Cause::{self, *};
@@ -47,7 +47,7 @@ const TABLE: &[Row] = &[
     Row { scope: Scope::ThisMachineWhileStopped, ..hides(&[NoDropIn], &[Conflict, NoContainer]) },
     hides(&[NoDropIn, ContainerSetup], &[NoInterface, NoAlertmanager, RunningAlone]),
     hides(&[ContainerSetup], &[NoContainer]),
-    // One reload fixes both.
+    // One reload applies both the new key and the changed file.
     hides(&[KeyNotReloaded], &[NotReloaded]),
     // `hushwire run` knows why its member is not on the overlay. The sockets show only the symptom.
     hides(&[PortInUse], &[FirstDeploy, ProxiedFirstDeploy, OutdatedAddress]),
@@ -56,7 +56,8 @@ const TABLE: &[Row] = &[
         &[NoAlertmanager, RunningAlone, OpenPort, Migration],
     ),
     hides(&[AwaitingTunnel], &[NoAlertmanager, RunningAlone]),
-    // A member that has not migrated is outside the overlay, and so may be its whole cluster.
+    // Each of these causes keeps the local member off the overlay. The rest of its cluster may not
+    // have migrated either, so report both in one failure.
     Row {
         effect: Effect::Merge,
         ..hides(

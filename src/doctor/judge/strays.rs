@@ -12,8 +12,9 @@ use crate::doctor::facts::alertmanager::{
 };
 use crate::text;
 
-/// Returns a failure for each member outside the overlay. While the local member is in their
-/// cluster, the live strays share a single failure, because they all need the same next step.
+/// Returns a failure for each member outside the overlay. While the local member is itself in a
+/// cluster outside the overlay, the live strays share a single failure, because they all need the
+/// same next step.
 pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
     let member = alertmanager.member.as_ref();
     let is_in_live_cluster =
@@ -23,8 +24,8 @@ pub(super) fn checks(facts: &Facts, alertmanager: &Alertmanager) -> Vec<Check> {
 
     let mut checks = Vec::new();
     if !cluster.is_empty() {
-        // Also check whether the strays use TLS. If the local member listens on a single address
-        // outside the overlay, we have not found its process, and do not know its flags.
+        // Check the strays for TLS too, because the local member's flags may be unknown: we do not
+        // find its process if it listens on a single address outside the overlay.
         let may_be_encrypted = member.is_some_and(Member::has_tls)
             || alertmanager.strays.iter().any(Stray::may_be_encrypted);
         let place = if may_be_encrypted { "outside the overlay" } else { "in plaintext" };
@@ -48,8 +49,8 @@ fn failure(facts: &Facts, strict: &Strict, stray: &Stray, cause: Cause) -> Check
     let context =
         Context { machine: machine.as_deref().unwrap_or("its machine"), peer: "", detail: &detail };
 
-    // A dead member can stay listed forever. Alertmanager 0.25 never suspects it if the firewall
-    // refuses the probes, and tells each new member about it.
+    // A dead member can stay listed forever. If the firewall refuses the probes, Alertmanager 0.25
+    // never marks the dead member as suspect, and passes its entry on to each new member.
     let if_gone = "it has been gone for minutes, stop all members but one, restart that one, and start the others";
     let advice = Advice::AddLauncher.words(&facts.deployment, Machine::Other);
     let fix = match (state, advice) {

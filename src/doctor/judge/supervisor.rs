@@ -1,4 +1,5 @@
-//! The rules that apply only to `hushwire run`, or for which its process gives better evidence.
+//! The rules that apply only to `hushwire run`, and the rules for which the process of `hushwire
+//! run` gives better evidence than the sockets.
 
 use std::net::SocketAddr;
 
@@ -38,7 +39,8 @@ pub(super) fn checks(facts: &Facts, supervisor: &Supervisor) -> Vec<Check> {
     checks
 }
 
-/// Adds an unpublished port to the possible causes, once for each peer that does not answer.
+/// Adds a hint that the container may not publish the tunnel's port, once for each peer that does
+/// not answer.
 pub(super) fn suggest_publishing(facts: &Facts, checks: &mut [Check]) {
     let Some(config) = &facts.config else { return };
     let hint = format!(
@@ -58,7 +60,7 @@ pub(super) fn suggest_publishing(facts: &Facts, checks: &mut [Check]) {
 }
 
 /// Returns why Alertmanager does not listen on its overlay address, if its flags or the sockets
-/// show that.
+/// reveal the reason.
 fn gossip_port_failure(facts: &Facts, supervisor: &Supervisor) -> Option<Check> {
     if let Some(PortHolder { program, address }) = &supervisor.port_holder {
         let program = program.as_deref().unwrap_or("another program");
@@ -87,7 +89,7 @@ fn gossip_port_failure(facts: &Facts, supervisor: &Supervisor) -> Option<Check> 
 }
 
 /// Returns the failure for a member that `hushwire run --migrate=listen` has started with `flags`.
-/// `operator_flags` are the operator's own flags.
+/// `operator_flags` are the flags before the launcher rewrote them.
 fn first_deploy_failure(flags: &Flags, operator_flags: &Flags, config: &Config) -> Check {
     let cause = if is_proxied(flags) { Cause::ProxiedFirstDeploy } else { Cause::FirstDeploy };
     let failure = |message: &str, fix: String| Check::diagnosed(cause, message, fix);

@@ -1,5 +1,6 @@
-//! The rules for Alertmanager's cluster timers: duplicates with its defaults, traffic with a large
-//! state, and probes that do not wait for a distant member.
+//! The rules for Alertmanager's cluster timers. They find default timers that cause duplicate
+//! notifications, heavy traffic from a large state, and a probe timeout that is too short for a
+//! distant member.
 
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) 
 /// Returns a warning for each flag that replaces the launcher's timer with Alertmanager's default.
 fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
     let mut defaults = vec![(PROBE, DEFAULT_PROBE_INTERVAL)];
-    // A large state is a good reason for a long interval, and an unmeasured state may be large.
+    // Warn of the default push/pull interval only if the state is known to be small. A large state
+    // justifies the longer interval, and an unmeasured state (size 0) may be large.
     if state_size > 0 && traffic(state_size, timers::PUSH_PULL_INTERVAL) <= TRAFFIC_THRESHOLD {
         defaults.push((PUSH_PULL, DEFAULT_PUSH_PULL_INTERVAL));
     }
@@ -108,7 +110,8 @@ pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
     let needed_flags = probe_flags_for(slow.round_trip, member.probe_interval());
     let round_trip = slow.round_trip.as_millis();
     if member.flags.is_none() {
-        // Its flags are hidden, so it may already have the flags that it needs.
+        // Do not fail: we cannot see the member's flags, so its probe timeout may already be long
+        // enough.
         let launcher_timeout_suffices = round_trip * 3 / 2 <= timers::PROBE_TIMEOUT.as_millis();
         let alternative =
             if launcher_timeout_suffices { ", or the timers of `hushwire exec`" } else { "" };
@@ -123,14 +126,14 @@ pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
         .with_fix(format!("start all Alertmanagers with {needed_flags}"))
 }
 
-/// Returns flags with a margin of half a round trip, to allow for jitter.
+/// Returns the flags for a probe timeout of 1.5 round trips, which leaves a margin for jitter.
 fn probe_flags_for(round_trip: Duration, interval: Duration) -> String {
     let timeout = (round_trip.as_millis() * 3 / 2).next_multiple_of(100);
     let flag = format!("--cluster.probe-timeout={timeout}ms");
     if timeout < interval.as_millis() {
         return flag;
     }
-    // The other half of the interval is for indirect probes.
+    // Make the interval twice the timeout, which leaves its second half for indirect probes.
     format!("{flag} --cluster.probe-interval={}ms", 2 * timeout)
 }
 

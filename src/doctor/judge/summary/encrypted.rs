@@ -55,7 +55,8 @@ fn verify(
     if let Ok(local) = local {
         check_own_port(config, alertmanager, local)?;
     }
-    // All members of a cluster have TLS, or none has.
+    // Either all members of a cluster use TLS or none does, so the local member's setting also
+    // holds for the strays.
     check_strays(&alertmanager.strays, local.as_ref().is_ok_and(|local| local.has_tls))?;
 
     let local = local.as_ref().map_err(|reason| unknown(reason))?;

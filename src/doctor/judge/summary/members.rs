@@ -39,8 +39,8 @@ pub(super) fn answer(
     answer
 }
 
-/// Names the missing members. Returns only their number if entries outside the overlay cannot be
-/// matched to peers.
+/// Returns a clause that names the missing members. The clause gives only their number if the
+/// member list has addresses outside the overlay that cannot be matched to peers.
 fn missing_members_problem(
     config: &Config,
     seen: &Observations,
@@ -61,7 +61,8 @@ fn missing_members_problem(
     let (found, unlisted): (Vec<_>, Vec<_>) =
         peers.partition(|peer| local.addresses().any(|address| is_at(peer, address)));
 
-    // One of the unmatched entries is the local member. The rest may be any of the unlisted peers.
+    // Of the list entries that match no peer, one is the local member. Each of the others may
+    // belong to any peer in `unlisted`.
     let is_on_overlay = local.addresses().all(|address| config.is_in_overlay(address.ip()));
     let unidentified_count = if is_on_overlay { 0 } else { count.saturating_sub(found.len() + 1) };
     let missing_count = unlisted.len().saturating_sub(unidentified_count);

@@ -1,8 +1,8 @@
 //! Answers the three main questions of `doctor`: is gossip encrypted, are all members there, and
 //! will the local member start again?
 //!
-//! An answer claims only what was observed. It never contains a check's status marker, because
-//! guides and scripts count those markers.
+//! An answer claims only what was observed. It never contains the marker that labels a check as
+//! passed or failed, because guides and scripts count those markers in the output.
 
 mod encrypted;
 mod members;

@@ -48,7 +48,7 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
     }
 }
 
-/// Answers for a machine that has only a tunnel.
+/// Returns the answer for a machine that has a tunnel, but no Alertmanager.
 pub(super) fn without_member(checks: &[Check]) -> String {
     let risks = risks(checks);
     if risks.is_empty() { "this machine has no Alertmanager".to_owned() } else { risks.join("; ") }
