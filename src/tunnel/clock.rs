@@ -17,8 +17,8 @@ pub(super) struct Clock(Option<(Instant, SystemTime)>);
 impl Clock {
     /// Returns true if the system clock has jumped ahead.
     ///
-    /// A step back does not count, because handshakes need increasing timestamps. Nor does a step
-    /// forward that only undoes a step back.
+    /// A step back does not count, because handshakes need increasing timestamps. A step forward
+    /// that only undoes an earlier step back does not count either.
     pub(super) fn was_set_ahead(&mut self, now: Instant, wall: SystemTime) -> bool {
         let (at, latest) = *self.0.get_or_insert((now, wall));
         let expected = latest + now.saturating_duration_since(at);

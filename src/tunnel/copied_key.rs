@@ -13,7 +13,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// session.
 const OLDER_SESSION_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum time between two pieces of evidence that our key was copied, so that a burst counts only
-/// once. It is short, because a copy diverts our traffic for only 3 s, until our next handshake.
+/// once. The interval is short, because the machine with the copy diverts the peer's traffic from
+/// us for only 3 s, until our next handshake.
 const UNKNOWN_SESSION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How one peer has used its sessions.
@@ -21,7 +22,7 @@ const UNKNOWN_SESSION_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct CopyDetector {
     /// True if the peer has sent transport data since we last discarded all sessions.
     has_used_any_session: bool,
-    /// True if the peer has used the newest session since it last went back to an older one.
+    /// True if the peer has used the newest session since it last sent in an older session.
     has_used_newest_session: bool,
     /// When the peer first went back to an older session after the last handshake.
     reverted_at: Option<Instant>,
@@ -41,11 +42,12 @@ impl CopyDetector {
         self.has_used_newest_session = true;
     }
 
-    /// Records transport data in an older session, from another address than the last datagram.
+    /// Records transport data in an older session, from a different address than the peer's
+    /// previous datagram.
     ///
     /// Returns true if that is evidence that the peer's key was copied. Only two machines keep
-    /// alternating between two sessions. A single machine can go back once: if both ends have
-    /// initiated at the same time, they may disagree on which session is newer.
+    /// alternating between two sessions. A single machine can return to an older session once: if
+    /// both ends have initiated at the same time, they may disagree on which session is newer.
     ///
     /// If a copy is already reported (`is_copy_reported`), every alternation counts, so that the
     /// report does not flap.

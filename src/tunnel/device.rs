@@ -51,7 +51,8 @@ pub struct Device {
     /// True during a rotation of our private key, when peers may send handshakes for our other key.
     is_key_changing: bool,
     mtu: usize,
-    /// The source port of our datagrams. `None` while there are no sockets to start a handshake on.
+    /// The source port of our datagrams. `None` while there are no UDP sockets, and so no handshake
+    /// can start.
     listen_port: Option<u16>,
     is_online: bool,
     /// The overlay addresses of this host, if they are known.
@@ -320,7 +321,8 @@ impl Device {
                         peer.resets_mut().responded(now, Segment::of(&headers, packet));
                     }
                 }
-                // A bare device does not take part in queries.
+                // Only a device with gossip handles queries. A bare device delivers them to the TUN
+                // like any other packet.
                 if gossip_port.is_some() && query::is_message(&headers, packet) {
                     queries.push((headers, packet.to_vec()));
                 } else {
@@ -334,7 +336,8 @@ impl Device {
         Ok(())
     }
 
-    /// Responds to a handshake initiation. Returns the peer if it was authentic and new.
+    /// Responds to a handshake initiation. Returns the peer's key if the initiation was authentic
+    /// and not a replay.
     #[cold]
     fn receive_initiation(
         &mut self,
@@ -409,7 +412,7 @@ impl Device {
         identity.check_mac1(message)?;
         let source = from.address.ip();
         if from.stream.is_some() {
-            // A TCP connection proves the address as a cookie does.
+            // The TCP handshake has proved the source address, so no cookie is needed.
             return self.limiter.check_proven(now, source);
         }
         if self.limiter.check(now, source) == Verdict::Pass {
@@ -502,7 +505,8 @@ impl Device {
 
     /// Recomputes [`Device::next_timeout`] from the timers of all peers.
     ///
-    /// Otherwise, the timeout may belong to a canceled timer, and cause a needless wakeup.
+    /// Without this call, the cached timeout may belong to a canceled timer, and cause a needless
+    /// wakeup.
     pub(crate) fn refresh_timeout(&mut self, now: Instant) {
         self.next_peer_timeout =
             self.peers.iter().filter_map(|(_, peer)| peer.next_timeout(now)).min();
@@ -553,8 +557,8 @@ impl Device {
         }
     }
 
-    /// Lets the kernel choose a new source address for a peer, because the host has lost the old
-    /// one.
+    /// Lets the kernel choose a new source address for a peer, because this host no longer has the
+    /// previous source address.
     #[cold]
     pub fn source_gone(&mut self, peer: Option<PeerId>) {
         if let Some(peer) = peer.and_then(|id| self.peers.get_mut(id)) {
@@ -576,7 +580,7 @@ impl Device {
         }
         self.identity = key.as_ref().map(Identity::new);
         self.private_key = key;
-        // A peer with our own public key would be this device.
+        // Remove any peer that has our new public key, because the device cannot be its own peer.
         if let Some(own) = self.identity.as_ref().map(|identity| identity.public_key()) {
             self.remove_peer(&own);
         }
@@ -626,7 +630,8 @@ impl Device {
 
     // Settings of a peer.
 
-    /// Adds a peer, or replaces its preshared key. The session ends if the key differs.
+    /// Adds a peer, or replaces its preshared key. The peer's sessions end if the preshared key
+    /// changes.
     pub fn set_peer(&mut self, now: Instant, key: PublicKey, preshared_key: Option<PresharedKey>) {
         if self.identity.as_ref().is_some_and(|identity| identity.public_key() == key) {
             return;
@@ -713,7 +718,8 @@ impl Device {
         }
     }
 
-    /// Lets the kernel choose a new source address for a peer, after its route has changed uplinks.
+    /// Lets the kernel choose a new source address for a peer, after the route to that peer has
+    /// moved to another uplink.
     pub fn change_source(&mut self, now: Instant, key: &PublicKey) {
         if let Some(id) = self.peers.id_of(key) {
             self.with_peer(now, id, Peer::change_source);
@@ -750,15 +756,16 @@ impl Device {
 
     // TCP connections. path.rs decides which datagrams are sent over TCP.
 
-    /// Sets the TCP endpoints of a peer, so that rejected handshakes from there are attributed to
-    /// it.
+    /// Sets the TCP endpoints of a peer, so that rejected handshakes from those addresses are
+    /// attributed to the peer.
     pub(crate) fn set_tcp_endpoints(&mut self, key: &PublicKey, endpoints: Vec<SocketAddr>) {
         if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
             peer.path_mut().set_tcp_endpoints(endpoints);
         }
     }
 
-    /// Records whether this host had a route to any of the addresses that it has dialed.
+    /// Records whether this host had a route to any of the peer's TCP endpoints when it last dialed
+    /// them.
     pub(crate) fn set_tcp_route(&mut self, key: &PublicKey, has_route: bool) {
         if let Some(peer) = self.peers.id_of(key).and_then(|id| self.peers.get_mut(id)) {
             peer.path_mut().set_tcp_route(has_route);
@@ -840,8 +847,8 @@ impl Device {
 
     // Queries between peers.
 
-    /// Sends a request to a peer, or through it to the host `about`. Nothing is sent without a
-    /// session.
+    /// Sends a request to the peer `to`. If `about` is set, that peer forwards the request to the
+    /// host `about`. Nothing is sent without a session.
     ///
     /// The response can have `max_len` bytes, or fewer if the MTU is too small. It arrives as
     /// [`Event::Answer`], if the peer responds within a second.
@@ -901,7 +908,7 @@ impl Device {
     /// connections that may need a reset.
     ///
     /// Returns `None` if the packet must not be sent now: it belongs to a probe, or is held back
-    /// until the peers have a leave message.
+    /// until the peers have received the leave message for the previous Alertmanager.
     #[inline(always)]
     fn watch_gossip(
         &mut self,
@@ -949,8 +956,9 @@ impl Device {
 
     /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
     ///
-    /// Other handshakes can fail without any firewall or outage: the peer silently drops packets
-    /// from other sources, and a host in a subnet behind the peer may be switched off.
+    /// Only those handshakes are tracked, because others can fail without any firewall or outage:
+    /// the peer silently drops packets from other sources, and a host in a subnet behind the peer
+    /// may be switched off.
     fn is_between_members(&self, id: PeerId, source: IpAddr, step: TcpHandshakeStep) -> bool {
         let is_peer = |address| self.allowed_ips.of(id).contains(&IpNet::from(address));
         (self.own_addresses.is_empty() || self.own_addresses.contains(&source))
@@ -1021,10 +1029,11 @@ impl Device {
         }
     }
 
-    /// Sends the leave messages for the local Alertmanager to each member that may lack them.
+    /// Sends the local Alertmanager's leave messages to each member that may not have received
+    /// them.
     ///
-    /// They bypass the resend buffer: by the time of a resend, a new process may have the same
-    /// name.
+    /// The messages bypass the resend buffer: by the time of a resend, a new Alertmanager may use
+    /// the same member name, and the leave would declare it dead.
     #[cold]
     fn send_leaves(&mut self, now: Instant) {
         let Some(port) = self.gossip_port() else { return };
@@ -1060,8 +1069,8 @@ impl Device {
         pending.collect()
     }
 
-    /// Takes over gossip of a previous device, unless its peer is gone or no longer has the
-    /// destination address.
+    /// Takes over a gossip packet from a previous device. Drops the packet if its peer was removed,
+    /// or no longer owns the packet's destination address.
     pub fn restore_gossip(&mut self, now: Instant, gossip: PendingGossip) {
         let owner = Headers::of(&gossip.packet)
             .and_then(|headers| self.allowed_ips.route(headers.destination));
@@ -1092,13 +1101,14 @@ impl Device {
     ///
     /// `can_respond` is called with the overlay addresses of a peer and of this host. It must
     /// return false if the kernel's response would miss the interface for a reason other than a
-    /// firewall, such as a wrong route. No probe is sent for that peer.
+    /// firewall, such as a wrong route. In that case, no probe is sent for the peer.
     pub fn probe_ingress(&mut self, now: Instant, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         self.probes.set_can_respond(can_respond);
         self.probe_ingress_again(now);
     }
 
-    /// Like [`Device::probe_ingress`], with the last results of its `can_respond`.
+    /// Like [`Device::probe_ingress`], but reuses the results of `can_respond` from the last call
+    /// of that method.
     pub(crate) fn probe_ingress_again(&mut self, now: Instant) {
         if let Some(port) = self.gossip_port() {
             self.probes.poll_ingress(now, port, &mut self.rng, &mut self.packets);
@@ -1106,7 +1116,7 @@ impl Device {
     }
 
     /// Expects an egress probe to each of these peers: a datagram that the caller sends from `port`
-    /// to its gossip port.
+    /// to the peer's gossip port.
     ///
     /// The device consumes each probe, so none reaches a peer. Call this once for each IP version.
     pub fn begin_egress_probe(&mut self, port: u16, is_ipv4: bool, peers: &[PublicKey]) {
@@ -1191,8 +1201,8 @@ impl Device {
         self.probes.gossip_port()
     }
 
-    /// Returns the cluster label of the local Alertmanager. It is empty if there is none, or no
-    /// gossip yet.
+    /// Returns the cluster label of the local Alertmanager. The result is empty if the cluster has
+    /// no label, or no gossip has been seen yet.
     pub(crate) fn label(&self) -> Vec<u8> {
         self.member.label().to_vec()
     }

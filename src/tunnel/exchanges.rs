@@ -2,8 +2,8 @@
 //! may abort its connection attempts.
 //!
 //! memberlist pauses for `--cluster.pushpull-interval` after each periodic exchange. So one short
-//! pause proves a short interval, while a long one proves nothing: an attempt in between may have
-//! failed. With TLS, no exchange is seen.
+//! pause proves a short interval. A long pause proves nothing, because an exchange in between may
+//! have failed to connect. With TLS, the gossip is encrypted, so we see no exchange.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 /// The longest pause between two exchanges that counts as frequent: the launcher's interval of 5 s,
 /// plus the time to merge a large state.
 const MAX_PAUSE: Duration = Duration::from_millis(5800);
-/// The longest exchange whose FIN is trusted to mark its end. In an outage, the FIN can leave long
-/// after Alertmanager has given up, and the following pause would seem too short.
+/// If an exchange takes longer than this, we do not trust its FIN to mark when it ended. In an
+/// outage, the FIN can leave long after Alertmanager has given up, and the following pause would
+/// seem too short.
 const MAX_DURATION: Duration = Duration::from_secs(5);
 /// How long one short pause counts as proof of frequent exchanges. It expires in case Alertmanager
 /// has restarted with other flags, and we have not noticed.
@@ -26,7 +27,7 @@ pub(super) type Connection = (u16, SocketAddr);
 pub(super) struct Exchanges {
     /// The connection and the start time of the exchange in progress.
     in_progress: Option<(Connection, Instant)>,
-    /// When the last exchange ended. `None` if we did not see that, as when the peer resets the
+    /// When the last exchange ended. `None` if we did not see its end, as when the peer resets the
     /// connection.
     last_end: Option<Instant>,
     last_short_pause: Option<Instant>,

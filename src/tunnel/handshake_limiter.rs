@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use super::drops::DropReason;
 
-/// Handshake messages from one source, as in the kernel's ratelimiter.c (`PACKETS_PER_SECOND`,
-/// `PACKETS_BURSTABLE`). Peers retry every 5 s.
+/// The limit for handshake messages from one source, as in the kernel's ratelimiter.c
+/// (`PACKETS_PER_SECOND`, `PACKETS_BURSTABLE`). Peers retry every 5 s.
 const PER_SOURCE: Rate = Rate { per_second: 20, burst: 10 };
-/// Handshake messages with a valid cookie from one source: a proven address is limited as well.
+/// The limit for handshake messages with a valid cookie from one source. The cookie proves the
+/// address, but the sender could still flood us.
 const PER_PROVEN_SOURCE: Rate = Rate { per_second: 50, burst: 50 };
-/// Handshake messages without a cookie from all sources together. Answering 500 a second takes 5 %
-/// of one core.
+/// The limit for handshake messages without a cookie from all sources together. Answering 500 a
+/// second takes 5 % of one core.
 const ALL_SOURCES: Rate = Rate { per_second: 500, burst: 500 };
 /// The number of hash slots for the limits per source. Sources in the same slot share a limit. The
 /// hash has a random key, so an attacker cannot aim at a peer's slot.
@@ -60,8 +61,8 @@ struct SourceBuckets {
 pub(super) enum Verdict {
     /// Respond.
     Pass,
-    /// Respond if it has a valid cookie and [`HandshakeLimiter::check_proven`] agrees; otherwise
-    /// send a cookie reply.
+    /// Respond if the message has a valid cookie and [`HandshakeLimiter::check_proven`] agrees;
+    /// otherwise send a cookie reply.
     AskForCookie,
 }
 
@@ -93,8 +94,9 @@ impl HandshakeLimiter {
 
     /// Counts a handshake message with a valid cookie.
     ///
-    /// # Errors [`DropReason::UnderLoad`] if the source has also exceeded its limit for messages
-    /// with a cookie.
+    /// # Errors
+    /// [`DropReason::UnderLoad`] if the source has also exceeded its limit for messages with a
+    /// cookie.
     pub(super) fn check_proven(&mut self, now: Instant, source: IpAddr) -> Result<(), DropReason> {
         let proven = &mut self.slot(source).ok_or(DropReason::UnderLoad)?.proven;
         if proven.take_token(now, &PER_PROVEN_SOURCE) { Ok(()) } else { Err(DropReason::UnderLoad) }

@@ -25,8 +25,8 @@ const EVIDENCE_THRESHOLD: u32 = 3;
 /// How long an observation is remembered, unless another one follows.
 const EVIDENCE_TTL: Duration = Duration::from_secs(10);
 
-/// Defines [`Trouble`] from rows of `Variant = cause, side`. A row does not compile unless its
-/// cause has a label for that side.
+/// Defines [`Trouble`] from rows of `Variant = cause, side`. A row compiles only if the table in
+/// cause.rs gives that cause a trouble label for that side.
 macro_rules! troubles {
     ($($(#[doc = $doc:literal])+ $name:ident $(($detail:ty, $kind:ident))? = $cause:ident, $side:ident;)+) => {
         /// The reason why packets of a peer are lost. This is the public form of a [`Symptom`].
@@ -89,8 +89,8 @@ troubles! {
     Silent = Silent, Peer;
     /// This machine has no route to any address of the peer.
     NoRoute = NoRoute, Observer;
-    /// The peer's datagrams arrive, but it does not receive our datagrams: it requests a session
-    /// that exists already.
+    /// The peer's datagrams arrive, but it does not receive our datagrams: it keeps sending
+    /// initiations, although we have responded.
     Deaf = OneDirection, Observer;
     /// The preshared keys differ.
     PresharedKey = PresharedKey, Peer;
@@ -114,8 +114,8 @@ troubles! {
     FirewallOut = EgressFirewall, Observer;
     /// A firewall on this machine drops packets that have come out of the tunnel.
     FirewallIn = IngressFirewall, Observer;
-    /// Connections to the peer get no response. Only the peer can distinguish its firewall from
-    /// packet loss.
+    /// Connections to the peer get no response. Only the peer itself can tell whether its firewall
+    /// or packet loss is the cause.
     FirewallThere = ConnectionsUnanswered, Peer;
 }
 
@@ -136,7 +136,7 @@ impl fmt::Display for Trouble {
 /// The state of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Condition {
-    /// The time since which packets do not pass in both directions; `None` if they do.
+    /// When packets stopped passing in one or both directions; `None` while the peer is up.
     pub(crate) down_since: Option<Instant>,
     /// Why the peer is down, or a problem that it has although it is up.
     pub(crate) symptom: Option<Symptom>,
@@ -151,7 +151,7 @@ impl Condition {
 /// The state of a peer: the public view of a [`Condition`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// The time since which packets do not pass in both directions; `None` if they do.
+    /// When packets stopped passing in one or both directions; `None` while the peer is up.
     pub down_since: Option<Instant>,
     /// Why the peer is down, or a problem that it has although it is up.
     pub trouble: Option<Trouble>,

@@ -31,8 +31,8 @@ impl Slot {
 pub(super) struct Keyring {
     active: Slot,
     standby: Option<Slot>,
-    /// True while the standby key is swapped in to handle one message. It is swapped out
-    /// afterwards, unless that message establishes a session.
+    /// True while the standby key is swapped in to handle one message. That key is swapped out
+    /// again afterwards, unless that message establishes a session.
     is_swap_provisional: bool,
     preshared_key: Option<PresharedKey>,
     second_preshared_key: Option<PresharedKey>,
@@ -124,7 +124,8 @@ impl Keyring {
 
     /// Keeps the active key, because a session under it was established.
     ///
-    /// An initiation or a late packet is not enough: anyone can replay an old one.
+    /// An initiation or a late packet does not confirm a key, because anyone can replay an old
+    /// datagram.
     pub(super) fn confirm(&mut self) {
         self.is_swap_provisional = false;
         self.mismatched_slot = None;
@@ -176,7 +177,7 @@ impl Keyring {
         &self.active.key
     }
 
-    /// Returns the first preshared key, whichever is active.
+    /// Returns the first preshared key, even while the second one is active.
     pub(super) fn preshared_key(&self) -> Option<&PresharedKey> {
         self.preshared_key.as_ref()
     }

@@ -2,7 +2,7 @@
 //!
 //! Files and the command line use base64, and the control socket uses lower-case hexadecimal.
 //! Secret keys print as `(hidden)`, compare in constant time, and are kept in locked memory that is
-//! wiped with the last clone. Decoding does not branch on the bytes of a key.
+//! wiped when the last clone is dropped. Decoding does not branch on the bytes of a key.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,10 +20,10 @@ pub const KEY_LEN: usize = 32;
 /// Length of a key in base64, including the `=`.
 pub const KEY_BASE64_LEN: usize = 44;
 
-/// The reason why a text is not a key. It does not contain the text, which may be a secret.
+/// The reason why a text is not a key. The error does not contain the text, which may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The length is wrong: the number of characters found. Base64 has 44, hexadecimal 64.
+    /// The length is wrong. Holds the number of characters found. Base64 has 44, hexadecimal 64.
     #[error("a key has {KEY_BASE64_LEN} characters, this has {0}")]
     Length(usize),
     /// The length is right, but the text is not a valid encoding of 32 bytes.

@@ -2,9 +2,9 @@
 //! it.
 //!
 //! The message needs the member's name and incarnation number, which we read from its outgoing
-//! gossip. Only one process can bind the gossip port. So a name at this machine's address is dead
-//! if the port is closed, or if a new process with another name, a *successor*, has bound it. We
-//! never send a leave for any other name, and never change gossip.
+//! gossip. Only one process can bind the gossip port. So the member at this machine's address is
+//! dead if the port is closed, or if a new process with another name, a *successor*, has bound the
+//! port. We never send a leave for any other name, and never change gossip.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -30,8 +30,8 @@ const HOLD_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of packets that are held back; further packets pass. TCP sends fewer than this
 /// before it waits for an acknowledgement.
 const MAX_HELD: usize = 64;
-/// Maximum number of tracked connections that have not sent data yet. Beyond it, the oldest is
-/// forgotten, because it has probably failed.
+/// Maximum number of tracked connections that have not sent data yet. Beyond this number, the
+/// oldest connection is forgotten, because it has probably failed.
 const MAX_CONNECTIONS: usize = 32;
 /// Maximum number of member names that are tracked for this machine's address: the current name,
 /// and those of earlier processes that the member still lists.
@@ -49,7 +49,8 @@ type Packet = (VnetHeader, Headers, Vec<u8>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SegmentVerdict {
     Pass,
-    /// Send the segment. It begins the member's full state, in a state exchange.
+    /// Send the segment. It carries the beginning of the member's full state, in a state exchange
+    /// (push/pull).
     BeginsState,
     /// Do not send the segment now. [`LocalMember::release`] will return it.
     Held,
@@ -103,7 +104,8 @@ impl LocalMember {
         self.is_leave_disabled = !is_enabled;
     }
 
-    /// Returns the cluster label, which is empty if there is none or no gossip yet.
+    /// Returns the cluster label. It is empty if the cluster has no label, or no gossip has been
+    /// seen yet.
     pub(super) fn label(&self) -> &[u8] {
         &self.label
     }
@@ -158,8 +160,8 @@ impl LocalMember {
         {
             verdict = SegmentVerdict::BeginsState;
             self.update_names(now, SocketAddr::new(headers.source, port), header.nodes, nodes);
-            // Only periodic exchanges that our member begins show its interval. Its responses
-            // follow the other member's timer.
+            // Only periodic exchanges that our member begins show its interval. When our member
+            // only responds, the other member's timer has set the time.
             if to == port && !header.is_join {
                 self.exchanges.exchange_started(now, connection, opened_at);
             }
@@ -209,8 +211,8 @@ impl LocalMember {
         self.connections.remove(index).map(|(_, opened_at)| (data, opened_at))
     }
 
-    /// Updates the names at our address from a member list. `nodes` holds the first of its `total`
-    /// entries.
+    /// Updates the names at our address from a member list. The list has `total` entries, and
+    /// `nodes` holds the leading entries that could be parsed.
     fn update_names(&mut self, now: Instant, own: SocketAddr, total: u64, nodes: Vec<Node>) {
         let mut awaits_successor = self.closed_since.is_some();
         for node in nodes {
@@ -219,8 +221,9 @@ impl LocalMember {
             }
             self.closed_since = None;
             // Find the sender's own name. A member always lists itself, and a new process usually
-            // lists nobody else. If gossip has reached it before its join, the list is longer. Its
-            // name is then the first unknown one at our address since the port was closed.
+            // lists nobody else. If gossip has reached the new process before its join, the list is
+            // longer. The sender's name is then the first unknown name at our address since the
+            // port was closed.
             let is_new = node.is_alive() && !self.names.contains_key(&node.name);
             if total == 1 || (awaits_successor && is_new) {
                 awaits_successor = false;
@@ -256,7 +259,8 @@ impl LocalMember {
     /// The dead names are kept until a new process replaces them, because a peer that is
     /// unreachable now needs the leave when it is back.
     pub(super) fn port_closed(&mut self, observed: Instant) -> bool {
-        // Activity after `observed` may come from a new process with the same name.
+        // Send no leave if the port was used after `observed`: a new process with the same name may
+        // be running.
         if self.names.is_empty() || self.last_active > Some(observed) || self.hold.is_some() {
             return false;
         }
@@ -311,7 +315,8 @@ impl LocalMember {
 fn read_state(data: &[u8], decompressor: &mut Decompressor) -> Option<(StateHeader, Vec<Node>)> {
     let (PUSH_PULL, mut reader) = memberlist::open(data, decompressor).ok()? else { return None };
     let header = StateHeader::read(&mut reader).ok()?;
-    // The list may continue in the next segment. The nodes before that error still count.
+    // The list may continue in the next segment, which causes a read error here. Keep the nodes
+    // that were read before that error.
     let nodes = (0..header.nodes.min(MAX_NODES)).map_while(|_| Node::read(&mut reader).ok());
     let nodes = nodes.collect();
     (header.nodes > 0).then_some((header, nodes))

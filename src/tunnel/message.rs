@@ -49,7 +49,8 @@ pub(super) fn sender_index(message: &[u8]) -> Option<u32> {
     u32_at(message, 4)
 }
 
-/// Returns the counter of transport data; `None` if a session must not use it.
+/// Returns the counter of transport data; `None` if the counter has reached
+/// [`REJECT_AFTER_MESSAGES`].
 pub(super) fn counter(data: &[u8]) -> Option<u64> {
     let counter = u64::from_le_bytes(data.get(8..16)?.try_into().ok()?);
     (counter < REJECT_AFTER_MESSAGES).then_some(counter)

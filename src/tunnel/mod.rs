@@ -7,7 +7,7 @@
 //! The modules that implement WireGuard, from the outside in:
 //!
 //! - `device`: finds the peer of each packet in `allowed_ips`, and the peer of each WireGuard
-//!   `message` in `peer_table`. Under load, `handshake_limiter` makes it demand cookies
+//!   `message` in `peer_table`. Under load, `handshake_limiter` makes the device demand cookies
 //! - `peer`: sends and receives handshakes and transport data, on the schedule in `timers`
 //! - `keyring`, `sessions`, `session`: a peer's `keys`, and the sessions that are derived from them
 //!

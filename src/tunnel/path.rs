@@ -8,9 +8,10 @@
 //! Traffic moves only if the response arrives. A *hold-down* is a time in which a path gets no
 //! trial.
 //!
-//! A TCP connection is a standby, and each direction fails over to it separately. On it, each end
-//! *reports* twice a second whether it receives the other's UDP datagrams. While the peer reports
-//! that it does not, we send over TCP, and keepalives keep probing UDP.
+//! A TCP connection is a standby, and each direction fails over to it separately. On that
+//! connection, each end *reports* twice a second whether it receives the other's UDP datagrams.
+//! While the peer reports that our UDP datagrams do not arrive, we send over TCP, and keepalives
+//! keep probing UDP.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -86,11 +87,13 @@ pub(super) enum Purpose {
 /// The paths to one peer, and the choice among them.
 #[derive(Debug, Default)]
 pub(super) struct PathSelector {
-    /// The source of the peer's last UDP datagram; until there is one, the first candidate.
+    /// The source of the peer's last UDP datagram. Until such a datagram arrives, this is the first
+    /// candidate.
     current: Option<Endpoint>,
     /// In order of preference.
     candidates: Vec<Candidate>,
-    /// Candidates that did not respond when they were last in use, while another one did.
+    /// Candidates that we failed over from, because they were silent while another endpoint
+    /// responded.
     silent_endpoints: Vec<SocketAddr>,
     /// For each candidate in hold-down, the earliest time of its next trial.
     hold_downs: HashMap<SocketAddr, Instant>,
@@ -103,7 +106,7 @@ pub(super) struct PathSelector {
     loss_score: u32,
     /// The position of the next datagram in [`Self::rotation`]; 0 while `current` works.
     cursor: usize,
-    /// True if a datagram has tried an endpoint since the last routing error.
+    /// True if we have tried to reach an endpoint since the last routing error.
     has_attempt_without_error: bool,
     /// Consecutive attempts for which the host had no route.
     unroutable_attempts: usize,
@@ -148,8 +151,8 @@ impl PathSelector {
                 self.record_attempt();
                 self.rotate()
             }
-            // Initiations ignore the cursor, which data also advances. So consecutive initiations
-            // cover every endpoint.
+            // Choose by the attempt number, so that consecutive initiations cover every endpoint.
+            // The cursor could skip endpoints, because transport data advances it too.
             (Purpose::Initiation { attempt }, None) => self.nth(attempt as usize),
         }
     }
@@ -178,8 +181,8 @@ impl PathSelector {
         self.rotation().count().max(1)
     }
 
-    /// Returns an endpoint to send a handshake initiation to, because it may be better than the
-    /// current one.
+    /// Begins a trial of an endpoint that may be better than the current one, and returns that
+    /// endpoint. The caller sends a handshake initiation to it.
     pub(super) fn begin_trial(&mut self, now: Instant) -> Option<Endpoint> {
         let current = self.current?.address;
         let is_lossy = self.loss_score >= LOSS_THRESHOLD;
@@ -229,8 +232,8 @@ impl PathSelector {
 
     /// Replaces the candidates. The current endpoint stays if the configuration still lists it.
     ///
-    /// A learned address is tried first if it is also listed, and otherwise last: the operator may
-    /// have replaced it.
+    /// A learned address is tried first if the configuration also lists it. Otherwise it is tried
+    /// last, because the operator may have replaced that address on purpose.
     pub(super) fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let (learned, listed): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|candidate| candidate.origin == Origin::Learned);
@@ -317,8 +320,8 @@ impl PathSelector {
         };
     }
 
-    /// Records the transport of data or of a handshake response. Returns true if it is a new TCP
-    /// connection.
+    /// Records whether transport data or a handshake response came by UDP or TCP. Returns true if
+    /// it came on a new TCP connection.
     pub(super) fn heard(&mut self, now: Instant, from: &Endpoint) -> bool {
         if from.stream.is_none() {
             self.tcp.heard_by_udp = Some(now);
@@ -332,7 +335,7 @@ impl PathSelector {
         before.is_none_or(|before| before.stream != from.stream)
     }
 
-    /// Records the peer's report on UDP.
+    /// Records the peer's report of whether it receives our UDP datagrams.
     pub(super) fn report_received(&mut self, now: Instant, receives_udp: bool) {
         self.tcp.last_activity = Some(now);
         self.tcp.report = Some(receives_udp);
@@ -405,7 +408,7 @@ impl PathSelector {
 
     /// Returns true if a new TCP connection has not delivered the peer's first report yet.
     ///
-    /// We send over UDP meanwhile, but we do not know whether they arrive.
+    /// Meanwhile we send over UDP, without knowing whether our datagrams arrive.
     pub(super) fn awaits_report(&self, now: Instant) -> bool {
         self.tcp.connection.is_some()
             && self.tcp.report.is_none()
@@ -476,8 +479,8 @@ impl PathSelector {
         self.tcp.heard_by_udp.is_some_and(|at| now < at + SILENT_AFTER)
     }
 
-    /// Returns true if the peer has just used TCP. Gaps in its counters then mean reordering or
-    /// lost UDP probes.
+    /// Returns true if the peer has just used TCP. Gaps in the peer's counters then come from
+    /// reordering or lost UDP probes, and do not count as loss.
     pub(super) fn has_recent_tcp(&self, now: Instant) -> bool {
         self.tcp.heard_by_tcp.is_some_and(|at| now < at + DRAIN_TIME)
     }

@@ -106,8 +106,8 @@ impl Peer {
 
     /// Seals a padded packet and queues it. Without a session, the packet waits for one.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, packet: &[u8], is_gossip: bool) {
-        // Gossip is kept even if there is no path to the peer, because a closed TCP connection may
-        // be replaced in a moment.
+        // Without a path to the peer, drop all packets but gossip. Gossip is kept for a resend,
+        // because a closed TCP connection may be replaced in a moment.
         if !is_gossip && !self.path.has_destination(cx.now) {
             self.drops.count(DropReason::NoEndpoint);
             return;
@@ -315,8 +315,9 @@ impl Peer {
         }
         self.resend_lost(cx);
         if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
-            // Some of the peer's datagrams were lost. If ours kept arriving, the peer mistook them
-            // for acknowledgements. An early handshake makes it resend its recent gossip.
+            // Some of the peer's datagrams were lost. If our datagrams kept arriving meanwhile, the
+            // peer mistook them for acknowledgements of its gossip. An early handshake makes the
+            // peer resend that gossip.
             self.want_handshake(cx);
         }
         if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
@@ -334,8 +335,8 @@ impl Peer {
     /// Starts a handshake, because the peer reuses counters. A reused nonce can expose the
     /// plaintext of both datagrams.
     ///
-    /// Anyone can fake that by replaying old datagrams, so the current session stays in use
-    /// meanwhile.
+    /// Anyone can fake reused counters by replaying old datagrams, so the current session stays in
+    /// use until the handshake completes.
     #[cold]
     fn replace_session(&mut self, cx: &mut Context<'_>) {
         if self.timers.is_session_replaceable(cx.now) {
@@ -343,8 +344,8 @@ impl Peer {
         }
     }
 
-    /// Handles a datagram of an older session. If it comes from another address, two hosts may
-    /// share the key.
+    /// Handles a datagram of an older session. If the datagram does not come from the current
+    /// endpoint, two hosts may share the peer's key.
     #[cold]
     fn detect_duplicate_key(&mut self, now: Instant, from: Endpoint) {
         let Some(current) = self.path.udp_endpoint() else { return };
@@ -352,7 +353,8 @@ impl Peer {
             return;
         }
         let suspect = match [from, current].map(|endpoint| self.path.is_listed(endpoint.address)) {
-            // The peer uses several of its endpoints.
+            // Both addresses are configured for this peer, so one machine is using two of its
+            // endpoints.
             [true, true] => return,
             [_, true] => from,
             [_, false] => current,
@@ -423,7 +425,7 @@ impl Peer {
     fn rekey_if_due(&mut self, cx: &mut Context<'_>, max_age: Duration) {
         let sessions = self.keys.sessions();
         if sessions.is_some_and(|sessions| sessions.is_fresh(cx.now)) {
-            // Almost every packet returns here, without the search in `current`.
+            // Fast path for almost every packet: skip the search in `Sessions::current`.
             return;
         }
         match sessions.and_then(|sessions| sessions.current(cx.now)) {
@@ -473,8 +475,9 @@ impl Peer {
     }
 
     fn initiate_at(&mut self, cx: &mut Context<'_>, to: Endpoint) {
-        // With two preshared keys, use the standby key if the active one has just failed. We cannot
-        // try both at once, because a peer responds to only one of two initiations in a row.
+        // With two preshared keys, use the standby key if the last response failed to authenticate
+        // under the active key. We cannot try both at once, because a peer responds to only one of
+        // two initiations in a row.
         if self.keys.has_two_preshared_keys() && self.keys.is_mismatched() {
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         } else {
@@ -490,8 +493,9 @@ impl Peer {
         self.path.record_attempt();
         let endpoint_count = self.path.rotation_len();
         self.timers.initiation_sent(cx.now, endpoint_count, cx.rng);
-        // This event is for users of the library; hushwire's own worker ignores it. It follows two
-        // unanswered attempts at each endpoint, and repeats after every four more.
+        // This event is for users of the library; hushwire's own worker ignores it. It is raised
+        // after two unanswered attempts per endpoint, and again after every four further attempts
+        // per endpoint.
         if self.timers.attempts() as usize % (4 * endpoint_count) == 2 * endpoint_count {
             cx.events.push_back(Event::Unanswered { peer: self.public_key });
         }
@@ -701,7 +705,8 @@ impl Peer {
         self.copy_detector = CopyDetector::default();
     }
 
-    /// Runs a method with the key, active or standby, whose sessions have this receiver index.
+    /// Calls `run` under the key that this receiver index belongs to: the active key or the standby
+    /// key.
     pub(super) fn with_key_for_index<T>(
         &mut self,
         index: u32,
@@ -710,7 +715,8 @@ impl Peer {
         if self.keys.is_standby_index(index) { self.with_standby_key(run) } else { run(self) }
     }
 
-    /// Runs a method under the standby key, which stays active if that establishes a session.
+    /// Calls `run` with the standby key swapped in. That key stays active if `run` establishes a
+    /// session.
     fn with_standby_key<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
         self.keys.try_standby();
         let result = run(self);
@@ -762,8 +768,8 @@ impl Peer {
         }
     }
 
-    /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if
-    /// ours do not.
+    /// Reports on the TCP connection whether the peer's UDP datagrams arrive, and probes UDP if our
+    /// own datagrams currently go over TCP.
     fn send_report(&mut self, cx: &mut Context<'_>) {
         let Some(connection) = self.path.connection() else { return };
         self.unconnected_since = cx.now;
@@ -778,7 +784,8 @@ impl Peer {
         self.check_transport(cx);
     }
 
-    /// Sends the next report now if it is almost due, and likewise the keepalive.
+    /// Sends the next TCP report now if it is almost due. The keepalive is then brought forward
+    /// too, if it is due soon.
     ///
     /// This coalesces wakeups: the caller is running anyway.
     fn report_early(&mut self, cx: &mut Context<'_>) {
@@ -802,7 +809,8 @@ impl Peer {
     /// lost it.
     ///
     /// If we leave TCP only because the connection has stalled, UDP may still be blocked. The
-    /// gossip then waits for a successful handshake, because it can be resent only a few times.
+    /// gossip then waits for a successful handshake, because each packet can be resent only a few
+    /// times.
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
             cx.probes.tunnel_interrupted(cx.id);
@@ -841,8 +849,8 @@ impl Peer {
     /// Runs the timers that are due.
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
         self.resend.expire(cx.now);
-        // This also runs when another peer's timer fires, which aligns the reports to all peers on
-        // one wakeup.
+        // `handle_timeout` also runs when another peer's timer fires, so the reports to all peers
+        // come to share one wakeup.
         self.report_early(cx);
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
@@ -955,8 +963,9 @@ impl Peer {
 
     /// Handles a datagram from the peer's endpoint that has an unknown receiver index.
     pub(super) fn unknown_session_used(&mut self, now: Instant) {
-        // Anyone can forge such a datagram. But a machine with our key also takes over the peer's
-        // traffic, so that our own session falls silent.
+        // Anyone can forge such a datagram, so count it only while our own session is silent. A
+        // machine that really has our key causes that silence, because it takes over the peer's
+        // traffic.
         let is_diverted = self.timers.is_silent(now)
             && self.has_session(now)
             && self.timers.is_session_settled(now);
@@ -974,7 +983,7 @@ impl Peer {
         self.up_since
     }
 
-    /// Returns for how long there has been no TCP connection; `None` if there is one.
+    /// Returns for how long there has been no TCP connection; `None` while a connection is open.
     pub(super) fn unconnected_for(&self, now: Instant) -> Option<Duration> {
         self.path.connection().is_none().then(|| now - self.unconnected_since)
     }

@@ -12,8 +12,8 @@
 //!
 //! A restarted peer also starts a handshake. It may have a new Alertmanager, in which old gossip
 //! would revive the names of dead members. So acknowledged gossip is not resent in two cases: if a
-//! state exchange has followed it, as in every join, or if it announces a member at the receiver's
-//! own address.
+//! state exchange has followed that gossip, as in every join, or if the gossip announces a member
+//! at the receiver's own address.
 //!
 //! Only the newest ping is resent. A member answers every ping, however old, and piggybacks its
 //! queued messages on each ack. A burst of acks would use up all transmissions of a message on one
@@ -143,10 +143,11 @@ impl ResendBuffer {
 
     /// Treats a datagram from the peer as the acknowledgement of all pending packets.
     ///
-    /// If the oldest has waited for longer than [`ACK_TIMEOUT`], they all count as lost instead.
+    /// If the oldest pending packet has waited for longer than [`ACK_TIMEOUT`], all pending packets
+    /// count as lost instead.
     ///
-    /// `has_gap` is true while earlier datagrams of the peer are missing: ours may have been lost
-    /// with them.
+    /// `has_gap` is true while earlier datagrams of the peer are missing: our packets may have been
+    /// lost at the same time, so nothing is acknowledged.
     pub(super) fn acknowledge(&mut self, now: Instant, has_gap: bool) {
         let Some(oldest) = self.pending.front() else { return };
         if now.saturating_duration_since(oldest.sent) > ACK_TIMEOUT {
@@ -157,7 +158,8 @@ impl ResendBuffer {
         }
     }
 
-    /// Forgets the packets that a member seems to have received, and their repeats.
+    /// Forgets the acknowledged packets to a member, and any second copies that are still to be
+    /// sent to it.
     pub(super) fn forget_sent(&mut self, member: SocketAddr) {
         let is_for_another = |packet: &Vec<u8>| {
             !Headers::of(packet).is_some_and(|headers| {
@@ -228,7 +230,7 @@ impl ResendBuffer {
 
     /// Returns the next batch to send.
     ///
-    /// If the path `is_reliable`, as TCP is, the lost packets get no second copy later.
+    /// If `is_reliable` is true, as for TCP, the lost packets get no second copy later.
     pub(super) fn take_batch(&mut self, now: Instant, is_reliable: bool) -> Batch {
         let mut lost = Vec::new();
         for entry in self.due.drain(..self.due.len().min(BATCH_LEN)) {
@@ -299,7 +301,8 @@ impl ResendBuffer {
         }
     }
 
-    /// Discards all due pings but the newest one to each member, whose probe may still be running.
+    /// Discards all due pings but the newest one to each member. memberlist may still be waiting
+    /// for the ack to that newest ping.
     ///
     /// The messages that are piggybacked on a discarded ping still arrive: memberlist has also sent
     /// them in other datagrams, to this member or to one that passes them on.
@@ -327,7 +330,7 @@ impl ResendBuffer {
 
 /// Returns true if a packet announces a live member at the packet's own destination address.
 ///
-/// Gossip does so just after that member has joined.
+/// Such gossip is sent just after that member has joined.
 fn announces_receiver(packet: &[u8], decompressor: &mut Decompressor) -> bool {
     let Some(headers) = Headers::of(packet) else { return false };
     let (_, message) = memberlist::split_label(headers.payload(packet));

@@ -36,7 +36,7 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 /// A peer counts as unreachable after this long without evidence that packets pass.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
-/// How far apart the last keepalives of two peers can be if one outage cuts off both.
+/// If one outage cuts off two peers at once, their last keepalives arrive at most this far apart.
 const KEEPALIVE_SPREAD: Duration = Duration::from_millis(1500);
 /// Minimum age of a SYN before we abort its attempt. Linux ignores an ICMP error that arrives while
 /// connect(2) still holds the socket's lock.
@@ -90,8 +90,8 @@ impl Link {
 pub(super) struct Cluster {
     /// The tunnels to the other members.
     pub(super) others: Vec<Link>,
-    /// True if the local member's state exchanges repair a lost message before another member would
-    /// notify.
+    /// True if the local member exchanges its state often enough to repair a lost message before
+    /// another member would send a duplicate notification.
     pub(super) exchanges_frequently: bool,
 }
 
@@ -106,7 +106,8 @@ pub(super) struct Resets {
     last_response: Option<Instant>,
     /// The round trip of the last handshake, whoever began it.
     round_trip: Duration,
-    /// The next check for another reachable member, if the last one found none.
+    /// When to check again whether the attempts may be aborted, if the last check decided against
+    /// it.
     next_recheck: Option<Instant>,
 }
 
@@ -126,7 +127,8 @@ impl Resets {
         self.join_started = (!has_joined).then_some(now);
     }
 
-    /// Handles a segment to the gossip port. Anything but a SYN shows that its attempt is over.
+    /// Handles a segment to the gossip port. Any segment other than a SYN shows that its connection
+    /// attempt is over.
     pub(super) fn segment_sent(&mut self, now: Instant, segment: Segment) {
         self.join_started.take_if(|started| now > *started + JOIN_TIMEOUT);
         let previous = self.attempts.iter().position(|attempt| attempt.syn.from == segment.from);
@@ -135,8 +137,9 @@ impl Resets {
             return;
         }
 
-        // After the grace period, a retransmitted SYN keeps the time of the previous one. Linux
-        // retransmits each second, so on a slow path the join's deadline would never be reached.
+        // After the grace period, a retransmitted SYN keeps the time of the previous one.
+        // Otherwise, on a slow path, each retransmission (Linux sends one a second) would postpone
+        // the join's deadline before it is reached.
         let is_late = self.join_started.is_some_and(|started| now > started + GRACE_PERIOD);
         let retransmitted = previous.filter(|previous| is_late && previous.syn == segment);
         if self.attempts.len() == MAX_ATTEMPTS {
@@ -184,13 +187,14 @@ impl Resets {
             if !must_abort {
                 return true;
             }
-            // Without the ICMP error, checks such as `hushwire wait` would assume that the member
-            // is stopped, and pass without it. In a cluster of two, they fail on any error.
+            // With only a RST, checks such as `hushwire wait` would assume that the member is
+            // stopped, and pass without that member. A cluster of two needs no ICMP error, because
+            // there those checks fail on any error.
             if !others.is_empty() {
                 packets.extend(icmp::host_unreachable(&syn));
             }
-            // A join also gets a RST, in case a host firewall drops the ICMP error. If that error
-            // has arrived, the kernel ignores the RST.
+            // A join also gets a RST, in case a host firewall drops the ICMP error. If the ICMP
+            // error does arrive, the kernel ignores the RST.
             if is_joining {
                 packets.extend(syn.reset().to_packet());
             }

@@ -14,7 +14,7 @@ const DESYNC_THRESHOLD: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) index: u32,
-    /// The time of the handshake, or up to 10 s earlier.
+    /// The time of the handshake. The value may be up to 10 s too early.
     pub(super) at: Instant,
     /// When the session is due for a rekey, and when it expires. Both are computed in advance,
     /// because every packet checks them.

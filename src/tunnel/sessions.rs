@@ -176,7 +176,8 @@ impl Sessions {
 
     /// Carries the replay protection for initiations over from the sessions that these replace.
     ///
-    /// `newest` is the last initiation that we accepted. It and all older ones are rejected.
+    /// `newest` is the last initiation that we accepted. That initiation and all older ones will be
+    /// rejected.
     pub(super) fn restore_replay_protection(&mut self, newest: &[u8]) {
         // Pass the initiation to `Tunn` again, so that it stores the timestamp. We discard the
         // response, so the peer never uses the resulting session. If our private key has changed,
@@ -305,8 +306,8 @@ impl Sessions {
         Ok((len, round_trip))
     }
 
-    /// Returns true if our newest initiation is unanswered. It must be retried, see
-    /// `awaited_index`.
+    /// Returns true if our newest initiation is unanswered. That initiation must be retried, or
+    /// `Tunn` discards all sessions after 90 s.
     pub(super) fn awaits_response(&self) -> bool {
         self.awaited_index.is_some()
     }
@@ -326,7 +327,8 @@ impl Sessions {
     /// Encrypts a padded packet, or a keepalive if it is empty, into `out`. Returns `None` without
     /// a usable session.
     ///
-    /// `out` must be [`DATA_OVERHEAD`] bytes longer, and at least [`INITIATION_LEN`].
+    /// `out` must be [`DATA_OVERHEAD`] bytes longer than `packet`, and at least [`INITIATION_LEN`]
+    /// bytes long.
     pub(super) fn seal(&mut self, now: Instant, packet: &[u8], out: &mut [u8]) -> Option<usize> {
         self.usable_session(now)?;
         // `Tunn` panics if `out` is too short for the packet or for an initiation.
@@ -413,8 +415,9 @@ impl Sessions {
 
     /// Makes `Tunn` read the clock, and forgets the sessions that have expired.
     ///
-    /// `Tunn` also runs its own timers then. The buffer has room for a keepalive, which we discard,
-    /// because `Tunn` would panic otherwise. It has no room for an initiation, so none is created.
+    /// `Tunn` also runs its own timers then. The buffer has room for a keepalive, because `Tunn`
+    /// would panic otherwise; we discard that keepalive. The buffer has no room for an initiation,
+    /// so none is created.
     fn update_time(&mut self, now: Instant) {
         let mut keepalive = [0; DATA_OVERHEAD];
         let result = self.tunn.update_timers(&mut keepalive);
@@ -471,7 +474,7 @@ impl Sessions {
     /// `Tunn::set_current_session`).
     ///
     /// Returns true if it is newer. After simultaneous handshakes, two sessions of the same age are
-    /// in use, one for each direction, and switching between them does not count.
+    /// in use, one for each direction, and switching between those two returns false.
     fn switch_to(&mut self, session: Session) -> bool {
         let newer = self.current.is_none_or(|current| session.at > current.at);
         if self.current.is_none_or(|current| session.at >= current.at) {

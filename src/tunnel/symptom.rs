@@ -35,8 +35,8 @@ pub(super) enum Detail {
 }
 
 impl Symptom {
-    /// Returns a symptom without a detail. The row of the cause needs a trouble label for this
-    /// side.
+    /// Returns a symptom without a detail. The cause's row in [`crate::cause`] must have a trouble
+    /// label for this side.
     pub(crate) const fn new(cause: Cause, side: Side) -> Self {
         Self { cause, side, detail: None }
     }

@@ -28,8 +28,8 @@ const REKEY_JITTER_MS: u64 = 333;
 const REKEY_ATTEMPT_TIME: Duration = Duration::from_secs(90);
 /// How long a bare device retries the handshake at its start: enough for three initiations.
 ///
-/// That handshake makes the peer replace its session with our previous process. Afterwards, an idle
-/// bare device is silent, as any WireGuard is.
+/// That handshake makes the peer replace the session that it still has from our previous process.
+/// Afterwards, an idle bare device is silent, as any WireGuard is.
 const BARE_START_TIME: Duration = Duration::from_secs(5);
 /// Delays of the first two handshake retries.
 ///
@@ -105,19 +105,21 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// equals Alertmanager's gossip interval.
 const REPORT_LEAD: Duration = Duration::from_millis(200);
 /// How much earlier than due a keepalive may be sent, to share a wakeup with a report. If the
-/// keepalive is due later, the next report is sent early to share its wakeup instead.
+/// keepalive is due later than that, the next report is instead sent early, together with the
+/// keepalive.
 const KEEPALIVE_LEAD: Duration = REPORT_INTERVAL.saturating_sub(REPORT_LEAD);
 
 /// How long we wait for a reordered datagram before it counts as lost.
 const REORDER_WINDOW: Duration = Duration::from_millis(100);
-/// Delay between the first and second repetition of lost gossip. After an outage, the kernel may
-/// still drop packets to a neighbour that did not answer ARP (net/core/neighbour.c,
+/// Delay between a resend of lost gossip and its second copy. After an outage, the kernel may still
+/// drop packets to a neighbour that did not answer ARP (net/core/neighbour.c,
 /// `neigh_timer_handler`).
 const REPEAT_AFTER: Duration = Duration::from_millis(1050);
 /// Interval between the batches of a resend. A full buffer takes 150 ms.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
-/// How long we ignore the destination address of the peer's datagrams after our source address has
-/// changed. That is enough for two keepalives, from which the peer learns the new address.
+/// How long the kernel chooses our source address after a change, instead of us replying from the
+/// address to which the peer has sent. That is enough for two keepalives, from which the peer
+/// learns the new address.
 const SOURCE_CHANGE_TIME: Duration = Duration::from_millis(1500);
 
 /// A timer, with the action to take when it fires.
@@ -275,8 +277,8 @@ impl Timers {
         self.attempts = 0;
     }
 
-    /// Handles an initiation that tries another endpoint. If it is lost, it does not count as
-    /// unanswered.
+    /// Handles an initiation that tries another endpoint. If that initiation is lost, it does not
+    /// count as unanswered.
     pub(super) fn trial_started(&mut self, now: Instant) {
         self.handshake_wanted(now);
         self.handshake_started();
@@ -378,7 +380,7 @@ impl Timers {
         was_down
     }
 
-    /// Schedules another expiry, because a session or an initiation has survived this one.
+    /// Restarts [`Timer::Expire`], because a session or an initiation was still left when it fired.
     pub(super) fn expire_again(&mut self, now: Instant) {
         self.set(Timer::Expire, now + WIPE_AFTER);
     }
@@ -451,8 +453,8 @@ impl Timers {
         self.set(Timer::Report, now);
     }
 
-    /// Schedules the next report. If this one was sent early, the interval counts from its due
-    /// time.
+    /// Schedules the next report after one was sent. If that report was sent early, the interval
+    /// counts from the time at which it was due.
     pub(super) fn report_sent(&mut self, now: Instant) {
         self.set(
             Timer::Report,
@@ -548,7 +550,8 @@ impl Timers {
         self.responses_without_data >= PASSIVE_THRESHOLD
     }
 
-    /// Returns true if the peer's last handshake was slow, or ours has been unanswered for 5 s.
+    /// Returns true if the last handshake was slow, or our initiations have been unanswered for
+    /// 5 s.
     ///
     /// We then retransmit the same initiation instead of creating a new one, so that a late
     /// response is still valid. The price is that the peer answers each initiation only once: a

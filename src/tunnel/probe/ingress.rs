@@ -1,8 +1,8 @@
 //! The ingress probe: tests whether a connection from the tunnel reaches the local gossip port.
 //!
-//! The device writes a SYN to the TUN on behalf of a peer. Any host responds to that, so three
-//! consecutive probes without a response indicate a firewall. The response never leaves the host,
-//! and Alertmanager never sees the connection.
+//! The device writes a SYN to the TUN on behalf of a peer. Without a firewall, the kernel always
+//! responds to a SYN, so three consecutive probes without a response indicate a firewall. The
+//! response never leaves the host, and Alertmanager never sees the connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -22,8 +22,8 @@ const LOSS_THRESHOLD: u32 = 3;
 /// The source ports of the probes. They are Linux's ephemeral ports, because a firewall may admit
 /// no others.
 const SOURCE_PORTS: RangeInclusive<u16> = 32_768..=60_999;
-/// The length of the TUN's queue. After this many packets, it may have overflowed and dropped a
-/// response.
+/// The length of the TUN's queue. After this many packets in one round, the queue may have
+/// overflowed and dropped a response.
 const TUN_QUEUE_LEN: usize = 500;
 
 /// The state of Alertmanager's gossip port, as seen by a connection from the tunnel.
@@ -108,7 +108,8 @@ impl IngressProbe {
 
     /// Returns the SYN for a new round.
     ///
-    /// An unanswered previous probe counts as lost, but only if its round `was_reliable`.
+    /// An unanswered previous probe counts as lost, but only if `was_reliable` is true: the TUN's
+    /// queue cannot have dropped the response.
     pub(super) fn next_syn(
         &mut self,
         round: &Round,
@@ -170,7 +171,8 @@ impl IngressProbe {
 
     /// Returns true if the next probe should follow soon: the last one is unanswered, or outdated.
     ///
-    /// An unanswered probe no longer counts once a firewall has been found.
+    /// Once a firewall has been found, an unanswered probe is expected, and does not speed up the
+    /// next one.
     pub(super) fn is_undecided(&self) -> bool {
         self.is_outdated || (self.is_pending && self.result != GossipPort::Dropped)
     }

@@ -79,8 +79,9 @@ impl Probes {
         self.peer(id).syns.sent(now, last_heard, step, packet);
         let flags = || Some(Segment::of(&Headers::of(packet)?, packet)?.flags);
         match step {
-            // An outgoing SYN may be the join of an Alertmanager that has just opened its port.
-            // Other programs connect too, so let the next probe decide.
+            // An outgoing SYN may be the join of an Alertmanager that has just opened its port. The
+            // SYN may also come from another program, so let the next probe decide whether the port
+            // is open.
             TcpHandshakeStep::Syn(_) => {
                 for peer in self.peers.values_mut() {
                     peer.ingress.invalidate_closed();
@@ -241,7 +242,7 @@ impl Probes {
 
     // Results.
 
-    /// Returns the symptom of a host firewall that drops gossip with a peer, if there is one.
+    /// Returns the symptom if a host firewall drops gossip to or from a peer.
     ///
     /// `last_heard` is when the peer was last heard.
     pub(super) fn trouble(&self, now: Instant, id: PeerId, last_heard: Instant) -> Option<Symptom> {

@@ -1,7 +1,8 @@
 //! Tracks new connections to the gossip port, to detect a host firewall that drops overlay traffic.
 //!
-//! A SYN always gets a response: SYN-ACK, or RST if no process listens. A default-deny firewall
-//! sends none. UDP gossip cannot show that, because a stateful firewall remembers earlier flows.
+//! A SYN always gets a response: SYN-ACK, or RST if no process listens. Behind a default-deny
+//! firewall, there is no response. UDP gossip cannot reveal such a firewall, because a stateful
+//! firewall lets flows pass that it already knows.
 
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -108,7 +109,8 @@ impl SynTracker {
         self.incoming.are_lost(now, now)
     }
 
-    /// Returns true if the peer does not respond to our SYNs, although it was heard after them.
+    /// Returns true if the peer does not respond to our SYNs, although the peer was heard after we
+    /// sent them.
     pub(super) fn are_outgoing_lost(&self, now: Instant, last_heard: Instant) -> bool {
         self.outgoing.are_lost(now, last_heard)
     }

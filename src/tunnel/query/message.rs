@@ -3,8 +3,8 @@
 //! They are ICMP echo messages in the tunnel that only hushwire accepts. Every other host must
 //! discard them silently: in IPv4 because of a wrong header checksum (RFC 1122 section 3.2.1.2), in
 //! IPv6 because of an unknown option whose action is "discard" (RFC 8200 section 4.2). Linux does
-//! so before its firewall counts them, so they are invisible on a peer that runs another WireGuard
-//! or an earlier version.
+//! so before its firewall counts them, so queries are invisible on a peer that runs another
+//! WireGuard or an earlier version.
 
 use std::net::IpAddr;
 
@@ -36,8 +36,8 @@ pub(in crate::tunnel) struct Message<'a> {
     pub(super) is_response: bool,
     /// The number that a request and its response share.
     pub(super) number: u64,
-    /// The [`key_prefix`] of the host to which the receiver forwards the request; 0 if it is for
-    /// the receiver.
+    /// The [`key_prefix`] of the host to which the receiver forwards the request; 0 if the request
+    /// is for the receiver itself.
     pub(super) about: u64,
     pub(super) payload: &'a [u8],
 }

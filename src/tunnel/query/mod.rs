@@ -63,7 +63,7 @@ struct SentRequest {
     length: usize,
     /// The host to which the peer should forward the request; `None` if it is for the peer itself.
     about: Option<PublicKey>,
-    /// The request that this one forwards; `None` if it is our own.
+    /// The received request that we are forwarding; `None` if this host made the request itself.
     original: Option<ReceivedRequest>,
     is_answered: bool,
 }
@@ -105,7 +105,8 @@ impl Queries {
         request.response(payload)
     }
 
-    /// Handles a message of a peer. Returns the packet that forwards it, if it is for another host.
+    /// Handles a message of a peer. If the message is for another host, returns the packet that
+    /// forwards it.
     pub(super) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,7 +133,8 @@ impl Queries {
             source: headers.source,
             destination: headers.destination,
             length: headers.length,
-            // Only the other host may respond to a forwarded request.
+            // Mark a request that we forward as answered, so that `respond` ignores it. Only the
+            // target host may respond.
             is_answered: must_forward,
         };
         self.received.push(request);
