@@ -1,8 +1,8 @@
 //! The buffers for packets from the TUN.
 //!
 //! musl's allocator returns large blocks to the kernel at once, so a new buffer costs system calls
-//! and page faults. A stream therefore reuses its buffers, and they are freed only when it has
-//! ended.
+//! and page faults. So buffers are reused during a bulk transfer, and are freed only when the
+//! transfer has ended.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use crate::sys::tun;
 pub(super) const BUFFER_LEN: usize = tun::HEADROOM + (1 << 16);
 /// Maximum number of spare buffers, which is more than one TCP stream needs.
 ///
-/// It is also the queue length from which short packets are copied into smaller buffers.
+/// Once the bulk queue holds this many packets, further short packets are copied into smaller
+/// buffers.
 const MAX_SPARE: usize = 128;
 /// The spare buffers are freed when no packet has had to wait behind another for this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -19,8 +19,8 @@ use crate::net::ip::Headers;
 use crate::net::offload::VnetHeader;
 
 /// The longest wait before a stream is told to slow down. This trades throughput for latency: with
-/// twice as much, a stream on two CPUs is about a tenth faster, but gossip waits a third longer
-/// behind it in the peer's socket.
+/// twice this limit, a stream on two CPUs is about a tenth faster, but gossip waits a third longer
+/// behind that stream in the peer's socket.
 const MAX_WAIT: Duration = Duration::from_millis(4);
 /// How many bytes a stream may have in the queue without being told to slow down.
 ///
@@ -82,7 +82,8 @@ impl Bulk {
         Ok(())
     }
 
-    /// Returns the oldest packet, and true if its sender must slow down.
+    /// Removes and returns the oldest packet. The boolean is true if the packet's sender must slow
+    /// down.
     pub(super) fn pop(&mut self, now: Instant) -> Option<(Packet, bool)> {
         let (queued_at, packet) = self.waiting.pop_front()?;
         self.bytes -= packet.buffer.len();

@@ -16,7 +16,7 @@ use crate::tunnel::{Device, PublicKey};
 /// Interval of the probes.
 pub const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Sends a datagram to the gossip port of each member through this interface. The packet loop
+/// Sends a datagram through `interface` to the gossip port of each member. The packet loop
 /// intercepts these datagrams.
 ///
 /// Also retransmits SYNs that the firewall of a peer has dropped.
@@ -57,8 +57,8 @@ fn send_from(socket: &UdpSocket, members: &[(PublicKey, SocketAddr)], device: &m
     device.begin_egress_probe(own.port(), own.is_ipv4(), &peers);
     for (peer, address) in members {
         let sent = socket.send_to(&[], address);
-        // A firewall causes EPERM, or no error at all. Any other error makes the probe
-        // inconclusive.
+        // If a firewall drops the probe, the send fails with EPERM, or seems to succeed. Any other
+        // error makes the probe inconclusive.
         if sent.is_err_and(|error| error.raw_os_error() != Some(libc::EPERM)) {
             device.cancel_egress_probe(peer);
         }

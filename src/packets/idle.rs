@@ -21,7 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The reasons to wake the main thread.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    /// Raised while the device needs attention (see [`Device::is_calm`]), and once when that ends.
+    /// Notified at each health check while the device needs attention (see [`Device::is_calm`]),
+    /// and once more when the device is calm again.
     pub(crate) health: Notify,
     /// The local Alertmanager has begun a connection to a peer.
     pub(crate) dialed: Notify,
@@ -44,8 +45,9 @@ impl IdleWatch {
 
     pub(super) fn command_received(&mut self, now: Instant) {
         if self.is_main_thread_late(now) {
-            // Feeding stopped while the main thread was late, as after a pause of the machine.
-            // Resume at once, because the watchdog may expire before the next health check.
+            // The loop stopped feeding the watchdog while the main thread was late, as happens
+            // after a pause of the machine. Feed it at once, because the watchdog may expire before
+            // the next health check.
             watchdog::feed(&self.watchdog);
         }
         self.last_command = now;

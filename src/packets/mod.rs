@@ -66,7 +66,8 @@ const RECEIVE_BUDGET: usize = 192 << 10;
 
 /// How long the interface must be missing or down before we answer the peers' SYNs with a RST.
 ///
-/// A restarted container is back sooner, and then accepts the retransmitted SYN.
+/// A container that restarts is back within this time, and its Alertmanager then accepts the
+/// retransmitted SYN.
 const RESET_AFTER: Duration = Duration::from_secs(3);
 
 /// The epoll(7) tokens of the event sources. The UDP sockets have 0 and 1, and the tokens of TCP
@@ -121,7 +122,8 @@ impl Commands {
     }
 
     fn command(&self, command: impl FnOnce(&mut PacketLoop, Instant) + Send + 'static) {
-        // A loop that has stopped drops the command, and with it the reply.
+        // If the loop has stopped, the command is dropped with its reply channel, so `run` returns
+        // `Ended`.
         let _ = self.sender.send(Box::new(command));
         let _ = rustix::io::write(&*self.wake, &1u64.to_ne_bytes());
     }
@@ -266,7 +268,8 @@ struct PacketLoop {
     /// Waits for the TUN, the sockets, the timer and `wake`.
     epoll: Arc<OwnedFd>,
     timer: Timer,
-    /// Feeds the watchdog, and checks the health of the peers. `None` in a bare device.
+    /// Feeds the watchdog, and checks the health of the peers. `None` in a bare device (plain
+    /// WireGuard, without gossip).
     idle_watch: Option<IdleWatch>,
     wake: Arc<OwnedFd>,
     commands: mpsc::Receiver<Command>,
@@ -294,8 +297,9 @@ impl PacketLoop {
             let wall = SystemTime::now();
             now = Instant::now();
             self.device.handle_clock(now, wall);
-            // Run timers before the packets only if they are clearly overdue. Otherwise, an
-            // outgoing packet may still make a due keepalive unnecessary.
+            // Run the timers before handling packets only if a timer is clearly overdue. A
+            // keepalive that has only just become due can wait, because an outgoing packet may make
+            // it unnecessary.
             if self.device.next_timeout().is_some_and(|due| due + QUIET_SLACK <= now) {
                 self.device.handle_timeout(now);
             }
@@ -305,7 +309,7 @@ impl PacketLoop {
                     break;
                 }
                 match event.data.u64() {
-                    // A command has paused the TUN since epoll reported it.
+                    // A command has paused the TUN after epoll reported the TUN as readable.
                     TUN if self.is_tun_paused => {}
                     TUN => self.read(now, is_only_event),
                     COMMANDS => self.run_commands(now),
@@ -321,8 +325,8 @@ impl PacketLoop {
             if let Some(idle) = &mut self.idle_watch {
                 idle.poll(now, &mut self.device);
             }
-            // `receive` has written its packets. Commands and the device itself may have queued
-            // others.
+            // `receive` has already written its own packets to the TUN, but commands and the device
+            // itself may have queued more.
             self.write(now);
             self.send(now);
             self.buffers.free_if_idle(now);
@@ -348,7 +352,7 @@ impl PacketLoop {
 
     /// Reads packets from the TUN. `is_only_event` is true if no other event source is ready.
     ///
-    /// The first packet is sent before more are read, because it is usually the only one.
+    /// The first packet is sent before more are read, because usually no other packet is waiting.
     fn read(&mut self, now: Instant, is_only_event: bool) {
         for index in 0..MAX_BATCH {
             let Some(tun) = &self.tun else { return };

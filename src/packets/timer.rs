@@ -1,8 +1,9 @@
 //! The timer that wakes the packet loop.
 //!
 //! A busy loop uses a timerfd, which is set only when the deadline changes. A timeout on each epoll
-//! call would make the kernel start a timer for each packet. A quiet loop does use epoll's timeout:
-//! its deadline changes with nearly every packet, so the timerfd would cost an extra system call.
+//! call would make the kernel start a timer for each packet. A quiet loop, which rarely wakes up,
+//! does use epoll's timeout: that loop's deadline changes with nearly every packet, so the timerfd
+//! would cost an extra system call.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -56,7 +57,8 @@ impl Timer {
     ///
     /// Returns `None` if the timerfd wakes the loop instead, or if there is no deadline.
     pub(super) fn prepare(&mut self, now: Instant, deadline: Option<Instant>) -> Option<Timespec> {
-        // Before Linux 5.11, a timeout must fit into an int of milliseconds.
+        // Use epoll's timeout only below an hour: before Linux 5.11, the timeout in milliseconds
+        // must fit into an `int`.
         if self.is_quiet()
             && let Some(remaining) =
                 deadline.map(|deadline| deadline.saturating_duration_since(now))

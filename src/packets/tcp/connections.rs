@@ -25,7 +25,8 @@ pub(in crate::packets) const FIRST_TOKEN: u64 = 1 << 32;
 /// Maximum number of connections per peer. A peer needs one, and a second while it replaces the
 /// first.
 const MAX_PER_PEER: usize = 4;
-/// The longest time until a waiting dialer learns that UDP has failed.
+/// The longest time until a waiting dialer (a task that opens TCP connections to a peer) learns
+/// that UDP has failed.
 ///
 /// To save a wakeup, the loop checks after half of this time if it is awake anyway.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,8 +53,8 @@ struct Connection {
     deadline: Instant,
     /// True while the loop waits for the socket to become writable.
     is_full: bool,
-    /// Notifies the connection's task when it closes. The value is true if any datagram has
-    /// arrived.
+    /// Notifies the connection's task when the connection closes. The value is true if any datagram
+    /// has arrived.
     close_sender: oneshot::Sender<bool>,
 }
 
@@ -156,8 +157,8 @@ impl Connections {
     pub(in crate::packets) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
         let Some(connection) = self.open.remove(&stream) else { return };
         debug!(with = %connection.endpoint.address, reason, "TCP connection closed");
-        // The parent may not have closed its descriptor yet, which would keep the socket
-        // registered.
+        // Remove the socket from epoll explicitly. Closing our descriptor is not enough while the
+        // parent still has its own descriptor for the socket.
         let _ = epoll::delete(&*self.epoll, &connection.framed);
         self.deadlines.remove(&(connection.deadline, stream));
         device.close_stream(stream);

@@ -18,17 +18,18 @@ use crate::tunnel::MAX_RESENT;
 const PREFIX_LEN: usize = 2;
 /// The length of a report, in which the peer says whether it receives our UDP datagrams.
 const REPORT_LEN: usize = 1;
-/// Read timeout until the peer's first report, which needs a handshake first.
+/// Read timeout until the peer's first report. It is longer, because the peer reports only after a
+/// handshake.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Read timeout after the peer's first report.
 ///
 /// Each end reports twice a second, so a silent connection is dead or has been replaced. The
 /// timeout leaves time to reconnect before Alertmanager marks the member as failed, after 4 s.
 const READ_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The queue length, in datagrams, from which a connection accepts only gossip.
+/// Once this many datagrams are queued, a connection accepts only gossip.
 const BUSY_THRESHOLD: usize = 256;
-/// The queue length from which a connection drops gossip too. It leaves room for all resends of a
-/// full resend buffer.
+/// Once this many datagrams are queued, a connection drops gossip too. The limit leaves room for
+/// all resends of a full resend buffer.
 const MAX_QUEUED: usize = 2 * BUSY_THRESHOLD + MAX_RESENT;
 
 pub(super) struct Framed {

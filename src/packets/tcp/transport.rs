@@ -55,7 +55,8 @@ pub async fn is_connected(packets: &Commands, peer: PublicKey) -> Result<bool, E
     packets.run(move |packets, _| packets.device.has_stream(&peer)).await
 }
 
-/// Waits until a connection with any peer closes. Returns at once if this peer has no connection.
+/// Waits until any TCP connection closes, even one with another peer. Returns at once if `peer` has
+/// no connection.
 pub(crate) async fn wait_while_connected(packets: &Commands, peer: PublicKey) {
     let (sender, end) = oneshot::channel();
     packets.command(move |packets, _| {
