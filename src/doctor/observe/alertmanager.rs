@@ -84,7 +84,8 @@ pub(super) fn launch(facts: &Facts) -> Option<Launch> {
         return Some(Launch::Refused { message, fix });
     }
 
-    // A wrapper may have dropped the launcher's flags, so the launch mode proves nothing there.
+    // Skip an Alertmanager that a wrapper has started. The wrapper may have dropped the launcher's
+    // flags, so the launch mode proves nothing.
     let mut unwrapped_alertmanagers = discover::alertmanagers()
         .filter(|process| process.is_in_this_namespace() && process.wrapper_advice().is_none());
     unwrapped_alertmanagers.find_map(|process| match process.launch_mode()? {
@@ -219,7 +220,7 @@ impl<'a> Inspector<'a> {
                 .collect();
 
             // If Alertmanager's flags are hidden, use the label that the daemon has seen in its
-            // gossip. There is none before the first member moves.
+            // gossip. The daemon has seen no label until the first member has moved to the overlay.
             let label =
                 observed.label().or_else(|| fetch_label(&facts.interface)).unwrap_or_default();
             let member_list = observed.members(&label);
@@ -316,7 +317,8 @@ impl<'a> Inspector<'a> {
             live_cluster::next_step(self.config, deployment, fix)
         };
 
-        // A proxy may hold the port for a cluster that has yet to move.
+        // Do not report a proxy that holds the port for a live cluster which has yet to move to the
+        // overlay. The next migration step is reported instead.
         if let Some(holder) = holder
             && !(holder.is_proxy() && matches!(next_step(), Some(NextStep::Member(_))))
         {
@@ -368,7 +370,8 @@ fn read_timers(observed: &Observed, expected_address: SocketAddr) -> Option<Time
     let has_launcher = |process| {
         successors(Some(process), Process::parent).any(|process| process.launch_mode().is_some())
     };
-    // The launcher sets all missing timers or none. `--no-timers` also turns the leave message off.
+    // `--no-timers` also turns the leave message off, so that opt-out reveals the option. The
+    // launcher sets either all missing timers or none, so a missing timer shows that it set none.
     let source = if leave_opt_out::is_turned_off(expected_address) {
         TimerSource::OptedOut
     } else if observed.process.is_some_and(|process| !has_launcher(process)) {

@@ -58,7 +58,8 @@ pub(crate) fn find_conflicts(config: &Config, daemon: Option<&DaemonState>) -> V
 /// Returns a conflict for each address of another interface that lies in the overlay.
 fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
     let others = overlay::addresses_of_others(|interface, group| {
-        // Another process may have renamed the interface, which keeps its group.
+        // Match by interface group too: another process may have renamed our interface, and a
+        // rename does not change the group.
         own_names.iter().any(|name| overlay::is_hushwires(name, group) || name == interface)
     });
     others
@@ -67,7 +68,8 @@ fn overlaps(config: &Config, own_names: &[String]) -> Vec<Warning> {
         .collect()
 }
 
-/// Returns a conflict if the configured namespace is missing. A permission error does not count.
+/// Returns a conflict if the configured namespace is missing. A permission error is ignored,
+/// because the namespace may still exist.
 fn namespace_conflict(config: &Config) -> Option<Warning> {
     match config.interface.netns.as_ref()? {
         Netns::At(path) => {

@@ -122,7 +122,7 @@ fn setup(
     is_member_missing: bool,
 ) -> Option<Setup> {
     let configured_container = match &config.interface.netns {
-        // The check of the configured namespace reports this error.
+        // Ignore an error here, because `conflicts::namespace_conflict` reports it.
         Some(Netns::Container(container)) => docker.selected(&container.which).ok()?,
         Some(_) => return None,
         None => None,

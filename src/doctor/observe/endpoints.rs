@@ -13,9 +13,9 @@ use crate::health::status::PeerStatus;
 use crate::sys::parallel;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval and number of the datagrams that probe for an ICMP error. Many are needed, because
-/// the peer's Linux sends only one error a second, and usually in response to the daemon's
-/// datagrams.
+/// The interval and number of the datagrams that probe for an ICMP error. Many are needed: the
+/// peer's kernel sends only one ICMP error a second, and the daemon's own datagrams usually use up
+/// that limit.
 const ICMP_ERROR_INTERVAL: Duration = Duration::from_millis(100);
 const ICMP_ERROR_ATTEMPTS: usize = 25;
 
@@ -76,7 +76,8 @@ fn probe_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Fault> {
                 error: error.to_string(),
             });
         }
-        // Report this although the peer is up: it may be up only because it has connected to us.
+        // Report the DNS failure although the peer is up. The tunnel may be up only because the
+        // peer has connected to us.
         Err(error) => return Some(unresolved(endpoint, &error)),
     };
 
@@ -103,8 +104,8 @@ fn probe_silent_endpoint(
     };
     let endpoint = configured_endpoint.to_owned();
 
-    // Decide whether the address in use should match the configured endpoint. In Kubernetes it does
-    // not, because datagrams come from the peer's pod or, by source NAT, from a node.
+    // Decide whether the address in use should match the configured endpoint. In Kubernetes the two
+    // differ, because datagrams come from the peer's pod or, by source NAT, from a node.
     let must_match =
         !matches!(facts.deployment, Deployment::Pod(_)) && peer.udp_endpoints().nth(1).is_none();
     let is_host_name = configured_endpoint.parse::<SocketAddr>().is_err();

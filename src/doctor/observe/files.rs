@@ -32,7 +32,8 @@ pub(super) fn of_attached(member: Process, mounts: &[Mount]) -> Files {
 
 /// Inspects the files of the member of `hushwire run`.
 pub(super) fn of_supervised(run: RunProcess) -> Files {
-    // This reads Alertmanager's binary.
+    // `member_files` reads Alertmanager's binary, whose file system may hang, so it needs a
+    // timeout.
     let files = parallel::within(TIMEOUT, move || run.member_files()).flatten();
     let inspect = |files| inspect(&files, &[], |files, path, _| supervised_access(files, path));
     files.map(inspect).unwrap_or_default()
@@ -69,7 +70,8 @@ fn with_timeout<T: Send + 'static>(
     parallel::within(TIMEOUT, move || probe(&files, &mounts))
 }
 
-/// Returns `None` if the storage does not exist yet.
+/// Probes the storage access of the member of `hushwire run`. Returns `None` if the storage does
+/// not exist yet.
 fn supervised_access(files: &MemberFiles, path: &Path) -> Option<Access> {
     let ids = files.member.credentials()?;
     let capabilities = files.member.capabilities()?;
@@ -88,7 +90,8 @@ fn supervised_access(files: &MemberFiles, path: &Path) -> Option<Access> {
     })
 }
 
-/// Returns `None` if the result is uncertain.
+/// Probes the storage access of a service or a container. Returns `None` if the probe is
+/// inconclusive.
 fn attached_access(files: &MemberFiles, path: &Path, mounts: &[Mount]) -> Option<Access> {
     let member = files.member;
     let root = files.open(Path::new("/"))?;
@@ -127,8 +130,9 @@ fn describe_denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Acc
     let uid = member.uid()?;
     let path = member.absolute(path)?;
     let on_host = match member.other_container() {
-        // Report a host path only for the mount point itself. Below it, the container could have
-        // planted a symbolic link.
+        // Report a host path only if the storage is the mount point itself. Below a mount point,
+        // the container could have planted a symbolic link, which the suggested `chown` would
+        // follow.
         Some(_) => {
             mounts.iter().find(|mount| mount.destination == path).map(|mount| mount.source.clone())
         }

@@ -45,7 +45,7 @@ pub(super) fn inspect(
             .with_iptables("ip6", &output("ip6tables-legacy-save", &[]));
         Firewalls { inbound, outbound, rules, is_filter_refusing: false }
     };
-    // Another check reports that the namespace cannot be entered.
+    // Ignore a failure to enter the namespace, because another check reports it.
     let mut firewalls = netns.inside(read).unwrap_or_default();
     firewalls.is_filter_refusing = view.has_local_diagnosis(Cause::IngressFirewall)
         && facts.config.is_some()
@@ -125,7 +125,8 @@ fn front_end(direction: Direction) -> Option<Tool> {
     is_active.then_some(Tool::Firewalld)
 }
 
-/// Returns the firewall in a listing of iptables-save. Docker's rules, in FORWARD, do not count.
+/// Returns the firewall in a listing of iptables-save. Only INPUT or OUTPUT and the chains that it
+/// jumps to are read, so Docker's rules in FORWARD are ignored.
 fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Firewall> {
     let (_, from_filter) = saved.split_once("*filter\n")?;
     let table = from_filter.split("\nCOMMIT").next()?;

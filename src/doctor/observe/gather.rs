@@ -67,7 +67,8 @@ impl Sources<'_> {
             conflicts.extend(unreadable_for_service(path));
         }
 
-        // Until a reload, the machine must be judged by the configuration in use.
+        // Prefer the configuration that the daemon has loaded, because changes to the file have no
+        // effect until a reload.
         let status = daemon.as_ref().ok().map(|daemon| &daemon.state);
         let loaded_text =
             status.and_then(|status| drift::loaded_text(status, self.state_directory));
@@ -94,8 +95,9 @@ impl Sources<'_> {
     }
 }
 
-/// Returns hushwire's file, state directory or key file if its file system does not respond. Nearly
-/// every probe needs one of them.
+/// Returns the first of hushwire's files whose file system does not respond. Tries the
+/// configuration file, its last good copy and the key files, because nearly every probe needs one
+/// of them.
 pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option<PathBuf> {
     let last_good = LastKnownGood::of(config, state_directory);
     let is_hung = |path: &PathBuf| {

@@ -164,7 +164,7 @@ fn other_ports(
             peers.extend(facts.overlay_address(peer).map(|ip| (peer.label(), (ip, port).into())));
         }
         let own = SocketAddr::new(own_ip, port);
-        // Another check reports that the namespace cannot be entered.
+        // Ignore a failure to enter the namespace, because another check reports it.
         let cluster = netns.inside(|| other_cluster(own, &peers)).ok()??;
         Some(OtherPort { own, cluster })
     };
@@ -172,7 +172,8 @@ fn other_ports(
 }
 
 fn other_cluster(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<OtherCluster> {
-    // Require a UDP socket, which a gossip port has, so that unrelated programs get no request.
+    // Query the port only if it has a UDP socket, as a gossip port does, so that unrelated programs
+    // get no request.
     let socket =
         listeners::all().into_iter().find(|socket| !socket.is_tcp && socket.accepts(own))?;
     let label = socket.process.map(|process| process.flags().label()).unwrap_or_default();

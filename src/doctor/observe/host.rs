@@ -95,7 +95,7 @@ pub(super) fn is_driver(interface: &InterfaceStatus) -> bool {
 
 /// Returns the sysctls that are off but are needed to forward to the networks behind this machine.
 pub fn missing_forwarding(interface: &Interface) -> Vec<&'static str> {
-    // The interface may be in a namespace with other settings.
+    // Skip the check if the interface is in another namespace, which has its own sysctls.
     if interface.netns.is_some() {
         return Vec::new();
     }
@@ -132,8 +132,8 @@ fn unreadable_table(error: overlay::Error) -> Table {
 
 fn compare_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> PresharedKeys {
     let Some(config) = &facts.config else { return PresharedKeys::Current };
-    // The response contains the private key too, so request it only if there is something to
-    // compare.
+    // The response contains the private key too, so send the request only if a preshared key is
+    // configured.
     if keys.preshared.iter().chain(keys.standby.values()).all(Option::is_none) {
         return PresharedKeys::Current;
     }
@@ -162,7 +162,8 @@ fn compare_preshared_keys(facts: &Facts, status: &Status, keys: &Keys) -> Presha
 /// from the monotonic clock, and the worker started after the load.
 #[expect(clippy::disallowed_methods, reason = "the clock itself is checked")]
 fn clock_step(facts: &Facts, status: &Status) -> Option<Duration> {
-    // Without a last good copy, the time of the load is the only evidence.
+    // The modification time of the last good copy is a second lower bound for the current time.
+    // Without that copy, only the time of the load is used.
     let stored_at = fs::metadata(&facts.last_good_path).and_then(|file| file.modified()).ok();
     let age = Duration::try_from_secs_f64(status.time - status.started).unwrap_or_default();
     let loaded = status.configuration.as_ref().map_or(0.0, |running| running.loaded);

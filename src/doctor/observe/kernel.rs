@@ -152,8 +152,8 @@ pub(crate) fn socket_drops(status: &Status) -> u64 {
     ["udp", "udp6"].map(read_net).concat().lines().filter_map(drops).sum()
 }
 
-/// Returns a file of `/proc/net`. It is empty if the kernel lacks the feature, such as IPv6 or
-/// IPsec.
+/// Returns the contents of a file in `/proc/net`. The result is empty if the kernel lacks the
+/// feature, such as IPv6 or IPsec.
 pub(super) fn read_net(file: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{file}")).unwrap_or_default()
 }

@@ -49,7 +49,7 @@ pub(super) fn observe(facts: &Facts, keys: Option<&Keys>) -> Observations {
     seen.supervisor = supervisor::inspect(facts, &seen.alertmanager);
     seen.hung_programs = command::hung_programs();
     if seen.hung_programs.iter().any(|program| program == "systemctl") {
-        // A timeout of systemctl does not prove that a unit is missing.
+        // Discard the result: a unit may seem to be missing only because systemctl has timed out.
         seen.startup = Startup::Unknown;
     }
     seen
@@ -68,7 +68,8 @@ fn running(facts: &Facts, daemon: &Daemon, keys: Option<&Keys>) -> Observations 
     let status = &daemon.state;
     let netns = OverlayNetns::of(status, facts.config.as_ref());
 
-    // These three are independent, and the probes of the tunnels mostly wait.
+    // Inspect the host, the member and the tunnels concurrently. They are independent, and the
+    // probes of the tunnels spend most of their time waiting.
     let mut seen = thread::scope(|scope| {
         let host = scope.spawn(|| host::running(facts, status, keys));
         let member = scope.spawn(|| member(facts, status, &netns));

@@ -27,7 +27,8 @@ pub(super) fn fetch_settled(interface: &str) -> Result<Daemon, ClientError> {
         let status = fetch_state(interface)?;
         let (cluster, cluster_error) = match fetch_cluster_state(interface) {
             Ok(cluster) => (Some(cluster), None),
-            // An earlier version that still runs has no reports.
+            // The running daemon is an older version that provides no reports, which is not an
+            // error.
             Err(ClientError::NotHushwire(_)) => (None, None),
             Err(error) => (None, Some(error)),
         };

@@ -31,8 +31,8 @@ pub(super) fn retain_reachable_gossip(
     config: &Config,
     own_ips: &[IpAddr],
 ) {
-    // An address of another hushwire's overlay does not count as open, because that hushwire
-    // protects it.
+    // A socket on the overlay address of another hushwire instance is not open to other hosts,
+    // because that instance protects the address.
     let protected_addresses =
         overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
 
@@ -44,8 +44,8 @@ pub(super) fn retain_reachable_gossip(
     });
 }
 
-/// Removes the sockets of other clusters that use the port of `own` at another address. `process`
-/// listens on `own`.
+/// Removes the sockets of other clusters that use our gossip port at another address. `own` is our
+/// member's gossip address, and `process` is our member's process, if visible.
 ///
 /// A socket is removed if another Alertmanager owns it, or if it lists different members. The
 /// remaining sockets may be proxies that forward to our member.
@@ -87,7 +87,8 @@ fn with_other_members(addresses: &[SocketAddr], own: SocketAddr) -> Vec<SocketAd
     let members: Vec<_> = addresses.iter().copied().chain([own]).map(Member::at).collect();
     let mut lists = memberlist::fetch_members(&members, "", QUERY_TIMEOUT);
     // Treat our own list as empty if the query has failed. A proxy for our member is still not
-    // mistaken for another cluster: it fails in the same way, or lists our member.
+    // mistaken for another cluster: the query through the proxy fails too, or its result lists our
+    // member.
     let own_member_list = lists.pop().and_then(Result::ok).unwrap_or_default();
 
     let mut others = Vec::new();

@@ -58,8 +58,8 @@ fn owning_unit(container: &Details) -> Option<Settings> {
         return Some(unit);
     }
 
-    // A Docker or podman client that stays attached to the container reveals the unit, even if the
-    // unit runs the client through a script.
+    // Look for a Docker or podman client that stays attached to the container, and take the
+    // client's unit. This works even if the unit runs the client through a script.
     let is_client = |process: &Process| {
         let command: Vec<_> =
             process.command().iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -108,8 +108,8 @@ fn describe(unit: &Settings) -> Option<Unit> {
         _ => Boot::NotInstalled,
     };
     // A unit without a main process has only started the container, and does not notice when the
-    // container exits. A panic in Go is an ordinary exit with status 2, which `on-abnormal` and
-    // `on-abort` ignore.
+    // container exits. `Restart=on-abnormal` and `on-abort` are not enough either: they ignore a Go
+    // panic, which is an ordinary exit with status 2.
     let restarts = unit.value("MainPID") != Some("0")
         && matches!(unit.value("Restart")?, "always" | "on-failure");
     Some(Unit { name: unit.value("Id")?.to_owned(), boot, restarts: Some(restarts) })
@@ -140,7 +140,8 @@ fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> b
 
 fn starters(unit: &Settings) -> Vec<String> {
     let mut names: Vec<_> = STARTED_BY.iter().flat_map(|property| unit.words(property)).collect();
-    // A unit that is enabled at runtime is linked to its targets in /run, which a reboot clears.
+    // Ignore the targets of a unit that is enabled only at runtime. Its links to those targets are
+    // in /run, which a reboot clears.
     if unit.value("UnitFileState") == Some("enabled-runtime") {
         names.retain(|name| !name.ends_with(".target"));
     }

@@ -82,7 +82,8 @@ impl Survey {
         netns: &OverlayNetns,
         local: Option<&LocalMember>,
     ) -> Self {
-        // Do not count the local member as a stray if it is alone, because it sends no gossip.
+        // Ignore the local member's list if it lists only itself. A lone member sends no gossip, so
+        // it must not be reported as a stray.
         let listed_here = local.and_then(|local| local.member_list.clone());
         let listed_here = listed_here.filter(|listed| listed.len() > 1).unwrap_or_default();
         members.retain(|member| listed_here.iter().all(|(address, _)| *address != member.address));
@@ -91,7 +92,7 @@ impl Survey {
             Some(local) => local.label.clone(),
             None => fetch_label(&facts.interface).unwrap_or_default(),
         };
-        // Another check reports that the namespace cannot be entered.
+        // Ignore a failure to enter the namespace, because another check reports it.
         let answers =
             netns.inside(|| census::query_members(&members, &label, TIMEOUT)).unwrap_or_default();
 
@@ -173,7 +174,7 @@ pub(super) fn strict(facts: &Facts, netns: &OverlayNetns) -> Strict {
     Strict { rule, owner: uid.map(|uid| Owner { uid, name: name(uid) }) }
 }
 
-/// Returns the uid of the gossip socket that the overlay reaches.
+/// Returns the uid that owns the gossip socket which is reachable over the overlay.
 fn gossip_uid(config: &Config) -> Option<u32> {
     let own = SocketAddr::new(config.own_address()?, config.gossip_port());
     let sockets = Sockets::list(own.port()).ok()?;

@@ -63,8 +63,8 @@ fn readable_keys(member: Process, path: &Path) -> Vec<PathBuf> {
     };
 
     let is_readable = |key: &PathBuf| {
-        // Check the file's owner and mode first, because `is_denied` works only with the privilege
-        // to change users.
+        // Check the file's owner and mode first. `is_denied` can detect a denial only if this
+        // process has the privilege to switch users.
         let may_be_readable = key
             .metadata()
             .is_ok_and(|file| Some(file.uid()) == member.uid() || file.mode() & 0o044 != 0);

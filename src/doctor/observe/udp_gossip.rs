@@ -1,7 +1,7 @@
 //! Probes whether gossip reaches a member over UDP too.
 //!
-//! memberlist can probe over TCP too, so a cluster without UDP looks healthy. But it loses
-//! leave messages, and learns of notifications only at the next state exchange.
+//! memberlist can probe over TCP too, so a cluster without UDP looks healthy. But such a cluster
+//! loses leave messages, and learns of notifications only at the next state exchange.
 
 use std::net::{IpAddr, SocketAddr};
 use std::thread;

@@ -1,5 +1,5 @@
-//! Resolves the endpoints of all machines, and reads this machine's uplinks. They can show the
-//! likely cause of a silent peer.
+//! Resolves the endpoints of all machines, and reads this machine's uplinks. Both can reveal the
+//! likely cause of a peer's silence.
 
 use std::fs;
 
@@ -44,8 +44,9 @@ fn resolve(machine: &Peer) -> Endpoints {
     })
 }
 
-/// Returns an uplink for these endpoints that lacks the default route, and has a strict reverse
-/// path filter. The kernel's drop counter is no substitute: it does not count dropped ARP requests.
+/// Returns an uplink that has a strict reverse path filter, and is not the interface of the
+/// preferred default route. `own` are this machine's endpoints. The kernel's drop counter cannot
+/// replace this check, because it does not count dropped ARP requests.
 fn strict_uplink(own: &Endpoints) -> Option<StrictUplink> {
     let defaults = default_interfaces(&kernel::read_net("route"));
     let mut local = overlay::addresses_of_others(overlay::is_hushwires);
