@@ -87,7 +87,7 @@ impl Headers {
         has_valid_lengths.then_some((headers, fragment & 0x1fff == 0))
     }
 
-    /// Reads IPv6 headers, as [`Headers::v4`] does.
+    /// Reads an IPv6 header and its extension headers. The boolean is as in [`Headers::v4`].
     fn v6(packet: &[u8]) -> Option<(Self, bool)> {
         let [_, _, _, _, l0, l1, next, _] = chunk(packet, 0)?;
         let address = |at| chunk::<16>(packet, at).map(|bytes| Ipv6Addr::from(bytes).into());
@@ -218,8 +218,8 @@ impl Ecn {
     }
 }
 
-/// Returns the IP packet with a TCP segment, UDP datagram or ICMP message, and fills in its
-/// checksum.
+/// Wraps `body` in an IP packet, and fills in the checksums. `body` is a TCP segment, UDP datagram
+/// or ICMP message.
 ///
 /// Returns `None` if the addresses are of different families.
 pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {

@@ -121,7 +121,7 @@ fn strip_checksum(datagram: &[u8]) -> &[u8] {
     }
 }
 
-/// Returns the type of a message and a reader of its body, which it decompresses if necessary.
+/// Returns the type of a message and a reader of its body. Decompresses the message if necessary.
 pub(crate) fn open<'a>(
     mut message: impl BufRead + 'a,
     decompressor: &'a mut Decompressor,
@@ -178,8 +178,8 @@ impl StateHeader {
 pub(crate) struct Node {
     pub(crate) name: Vec<u8>,
     pub(crate) address: SocketAddr,
-    /// The version of the member's state. The member increases it to refute a report of its death,
-    /// and memberlist ignores messages with a lower number.
+    /// The version of the member's state. The member increases this number to refute a report of
+    /// its death, and memberlist ignores messages with a lower number.
     pub(crate) incarnation: u32,
     state: u64,
 }

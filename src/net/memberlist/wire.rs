@@ -25,8 +25,8 @@ pub(crate) fn malformed() -> io::Error {
 /// with musl costs three `mmap` calls and their page faults.
 #[derive(Default)]
 pub(crate) struct Decompressor {
-    /// The mutex is never locked. A `Decoder` is not `Sync`, and the public `Device` that contains
-    /// it must be.
+    /// The mutex is never locked. It only makes this type `Sync`: a `Decoder` is not `Sync`, but
+    /// the public `Device`, which contains a decompressor, must be.
     decoder: Option<Mutex<Decoder>>,
 }
 
@@ -69,7 +69,8 @@ impl<R: BufRead> Read for Lzw<'_, R> {
     }
 }
 
-/// A MessagePack or protobuf value: a number, or the extent of bytes that are still to be read.
+/// A MessagePack or protobuf value: a number, or the end position of bytes that have not been read
+/// yet.
 ///
 /// False and nil are the number 0. Strings and nested messages are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

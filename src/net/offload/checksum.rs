@@ -1,7 +1,8 @@
 //! The Internet checksum (RFC 1071), fast enough for every byte of a large packet.
 //!
-//! Sums are not complemented, and can be added before they are folded. The sum does not depend on
-//! the byte order (RFC 1071 section 2), so words are loaded in native byte order.
+//! These functions do not take the final one's complement, so the caller can add several sums and
+//! then fold the total. The sum does not depend on the byte order (RFC 1071 section 2), so words
+//! are loaded in native byte order.
 
 /// Returns the sum of the bytes as 16-bit words in network order. An odd last byte is followed by a
 /// zero.

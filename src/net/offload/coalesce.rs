@@ -22,7 +22,7 @@ const PSH: u8 = 0x08;
 /// A packet for the TUN, or several joined ones.
 #[derive(Clone, Copy, Debug)]
 pub struct Joined<'a> {
-    /// Tells the kernel how to segment the packet; all zero for a single one.
+    /// Tells the kernel how to segment the packet; all zero if no packets were joined.
     pub header: VnetHeader,
     bytes: &'a [u8],
     parts: &'a [Range<usize>],
@@ -58,10 +58,11 @@ pub struct Joiner {
 #[derive(Clone, Copy, Debug)]
 struct Group {
     headers: Headers,
-    /// Offset of the first packet in the buffer, and of the payload in that packet.
+    /// Offset of the group's first packet in the joiner's buffer.
     begin: usize,
+    /// Offset of the payload in the first packet.
     payload_offset: usize,
-    /// Index of the first part, and the number of parts.
+    /// Index of the group's first entry in `Joiner::parts`. Each packet has one entry.
     first_part: usize,
     packets: usize,
     /// Payload length of each packet but the last, which may be shorter.

@@ -29,7 +29,8 @@ pub struct Segments<'a> {
     payload_offset: usize,
     /// Payload length of each segment but the last, which may be shorter.
     size: usize,
-    /// Offset of the checksum to complete; `None` if it is complete.
+    /// Offset of the checksum field that must be completed; `None` if the kernel has already
+    /// computed the checksum.
     checksum: Option<usize>,
     /// The number of payload bytes that earlier segments have carried; `None` after the last
     /// segment.
