@@ -24,8 +24,8 @@ pub(crate) enum Deployment {
     /// `hushwire run`, in Alertmanager's container or on a host. There is no service to start, and
     /// nothing to attach.
     Run { in_container: bool },
-    /// `hushwire up --sidecar` in Compose or podman. It sees neither Alertmanager's process nor the
-    /// host.
+    /// `hushwire up --sidecar` in Compose or podman. The sidecar sees neither Alertmanager's
+    /// process nor the host.
     Sidecar,
     /// Kubernetes, where there is no shell, no systemd and no file to edit.
     Pod(Pod),
@@ -36,7 +36,8 @@ pub(crate) enum Deployment {
 }
 
 impl Deployment {
-    /// Returns true where the advice may assume the package, its units and `attach`.
+    /// Returns true if advice may assume a host: the installed package, its systemd units and
+    /// `hushwire attach`.
     pub(crate) fn is_host(&self) -> bool {
         match self {
             Self::Host | Self::Unknown => true,

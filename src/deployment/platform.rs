@@ -23,8 +23,8 @@ pub(crate) enum Platform {
 }
 
 impl Platform {
-    /// Reads the name that a container manager passes to PID 1
-    /// (<https://systemd.io/CONTAINER_INTERFACE>).
+    /// Detects the platform from the `container` variable, which a container manager passes to PID
+    /// 1 (<https://systemd.io/CONTAINER_INTERFACE>).
     pub(crate) fn detect() -> Self {
         // Try systemd's copy of the value first, because only root can read PID 1's environment.
         let manager = fs::read_to_string("/run/systemd/container").ok().or_else(|| {
