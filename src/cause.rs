@@ -217,8 +217,8 @@ causes! {
     }
     DifferentFile = "different_file", Identified, "Different files", SharePeerBlocks {
         message: "{machine} runs with a different configuration file than {peer}",
-        // Dropped packets do not prove that the settings differ, and a report has only the hash of
-        // the text.
+        // Say only that the texts differ: dropped packets do not prove that the settings differ,
+        // and a peer's report has only the hash of its file's text.
         with_detail: "{detail}, and the texts of their configuration files differ",
         fix: "copy the right file to all machines, then run `hushwire reload` on them",
     }
@@ -560,14 +560,15 @@ causes! {
         fix: "restart no other member until then; `hushwire wait --cluster` waits for it",
     }
 
-    // The fix is for `hushwire run`, which changes Alertmanager's user. Elsewhere, it is a warning.
+    // The fix is written for `hushwire run`, which changes Alertmanager's user. In other
+    // deployments, this cause is only a warning.
     UnwritableStorage = "unwritable_storage", Identified, "Storage" {
         message: "it cannot write its storage, {detail}, so a restart can lose its silences",
         fix: "give --user the user and group that Alertmanager had before, or give that directory \
             to its present user. It must not be mounted read-only",
     }
 
-    // A warning about the key, which only `hushwire run` keeps beside Alertmanager.
+    // A warning for `hushwire run`, the only deployment that keeps the key beside Alertmanager.
     ReadableKey = "readable_key", Identified, "Readable key" {
         message: "its user can read the key {detail}",
         fix: "give that file the owner root and the mode 0600, and run Alertmanager as another user. If \
@@ -606,7 +607,8 @@ causes! {
             /usr/share/doc/hushwire/docker/README.md",
     }
 
-    // Special cases of the causes above. The precedence table of `doctor` tells them apart.
+    // Special cases of the causes above. They have their own rows so that the precedence table of
+    // `doctor` can tell them from the general causes.
     NoDropIn = "no_drop_in", Identified, "Container", AddLauncher {
         message: "{detail}",
         fix: "`hushwire attach docker:NAME` installs it",
@@ -702,8 +704,8 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
-    /// Parses the stored reason of an outage: a trouble label, or the label of a cause on the
-    /// observer's side.
+    /// Parses the stored reason of an outage. The reason is a trouble label, which implies a side,
+    /// or the label of a cause, which is attributed to the observer.
     pub(crate) fn from_label(label: &str) -> Option<Self> {
         let own = Cause::ALL.iter().map(|cause| (*cause, Side::Observer, cause.label()));
         let (cause, side, _) =
