@@ -45,13 +45,14 @@ impl OverlayNetns {
                     parent.and_then(|parent| tun::namespace_held_by(parent.pid, &interface.name));
                 let socket =
                     config.map_or(Path::new(DOCKER_SOCKET), |config| &config.docker_socket);
-                // Otherwise, use the running daemon's `netns`. The file may have changed since the
-                // daemon read it.
+                // Otherwise, use the `netns` that the running daemon reports, not the value in the
+                // configuration file, which may have changed since the daemon read it.
                 let named = || engine::namespace(&Netns::parse(running, socket).ok()?);
                 held.map(Namespace::from).or_else(named)
             }
             None if is_here() => return Self::Own,
-            // A container on a Docker network has the interface.
+            // Without `netns`, an interface that is not in this namespace is in a container on a
+            // network of hushwire's driver.
             None => find_sandbox(is_here),
         };
         opened.map_or(Self::Unknown, Self::Other)

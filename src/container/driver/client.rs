@@ -51,7 +51,7 @@ pub(crate) fn start_if_failed(container: &str) -> io::Result<()> {
     if let [running, policy, error, ..] = &docker(&["inspect", "--format", format, container])?[..]
         && running == "false"
         && !["", "no"].contains(&policy.as_str())
-        // Do not retry a container that was rightly refused, because another container has the
+        // Do not retry a container that the driver refused because another container has the
         // overlay address.
         && !error.contains(ADDRESS_IN_USE)
         && !error.is_empty()

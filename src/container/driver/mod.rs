@@ -40,7 +40,8 @@ pub struct Endpoint {
     pub network: String,
     /// The file in [`SANDBOXES`] that is the container's network namespace.
     pub sandbox: String,
-    /// True if Docker adds the IPv6 routes as well.
+    /// True if the endpoint is known to have an IPv6 address. Docker then adds the IPv6 routes as
+    /// well as the IPv4 routes.
     #[serde(default)]
     pub has_ipv6: bool,
 }

@@ -14,7 +14,7 @@ use super::handler::static_response;
 use super::protocol::Request;
 use super::server::{Call, Server};
 
-/// How long requests are refused. Then the service manager restarts hushwire.
+/// How long requests are refused. hushwire then exits, and the service manager restarts it.
 const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
 /// Extra time after [`REFUSAL_PERIOD`] for finishing the requests that were already accepted.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -47,11 +47,11 @@ pub fn listen() -> Result<(SocketFile, StdListener), BindError> {
     uapi::listen(Path::new(SOCKET), 0o711)
 }
 
-/// Takes over the listening socket from the service manager. The manager keeps it open, so that
-/// Docker waits while hushwire is not running.
+/// Takes over the listening socket from the service manager. The manager keeps the socket open, so
+/// that Docker's requests wait while hushwire is not running.
 ///
 /// # Errors
-/// The descriptor is not such a socket, or its file is gone.
+/// The descriptor is not a listening Unix socket, or the socket's file is gone.
 pub fn listen_for_manager(socket: OwnedFd) -> io::Result<(SocketFile, StdListener)> {
     Ok((SocketFile::of_manager(SOCKET.into())?, inherit::listener(socket)?))
 }

@@ -1,5 +1,5 @@
-//! How a container was created, as Docker reports it. `attach` and `doctor` read that, and never
-//! change it.
+//! How a container was created, as Docker reports it. `attach` and `doctor` read these details, and
+//! never change the container.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -141,8 +141,8 @@ impl Details {
         self.is_swarm_task() || labels.iter().any(|label| self.config.labels.contains_key(*label))
     }
 
-    /// Returns the unit that podman names as the container's owner. With podman-compose, that unit
-    /// may not exist.
+    /// Returns the systemd unit that podman's label names as the container's owner. With
+    /// podman-compose, that unit may not exist.
     pub(crate) fn podman_unit(&self) -> Option<&str> {
         self.config.labels.get("PODMAN_SYSTEMD_UNIT").map(String::as_str)
     }
@@ -198,8 +198,8 @@ impl Details {
         above.max_by_key(|mount| mount.destination.as_os_str().len())
     }
 
-    /// Translates a path in the container to the path on the host; `None` unless it is in a bind
-    /// mount.
+    /// Translates a path in the container to the path on the host. Returns `None` unless the path
+    /// is in a bind mount.
     pub(crate) fn on_host(&self, path: &Path) -> Option<PathBuf> {
         let mount = self.mount_of(path).filter(|mount| mount.kind == "bind")?;
         Some(mount.source.join(path.strip_prefix(&mount.destination).ok()?).components().collect())

@@ -1,7 +1,7 @@
 //! Decides when to poll Docker again for a container that is not running.
 //!
-//! An event from Docker only ends a pause early, and is never parsed. So without events, this falls
-//! back to slow polling.
+//! An event from Docker only ends a pause early, and is never parsed. So if no events arrive, the
+//! container is still found by polling, only later.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;

@@ -9,7 +9,7 @@
 //!
 //! Access to Docker's socket is equivalent to root. So a separate process queries it, without a key
 //! or a capability, and the worker cannot reach that socket. Docker may respond late or never, and
-//! only this process waits for it.
+//! only that separate process waits for the response.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -116,8 +116,8 @@ pub(crate) fn find_process(number: i32) -> Result<PidFd, String> {
     })
 }
 
-/// Returns the network namespace that `netns` names now, if this process may open it. Waits up to
-/// [`LIMIT`] for Docker.
+/// Returns the network namespace that `netns` currently names. Returns `None` if the namespace
+/// cannot be found or opened. Waits up to [`LIMIT`] for Docker.
 pub fn namespace(netns: &Netns) -> Option<Namespace> {
     let process = match netns {
         Netns::At(path) => return Namespace::open(path).ok(),
@@ -204,7 +204,7 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
                     reported_reason = Some(absent.clone());
                 }
                 // Subscribe to Docker's events only if the container stays down for two polls. A
-                // mere restart is over by then.
+                // container that only restarts is running again by then.
                 if matches!(absent, Absent::NotRunning(_)) && last_reason.as_ref() == Some(&absent)
                 {
                     backoff.subscribe(container);
@@ -220,8 +220,9 @@ pub fn follow(container: &Container, parent: impl AsFd) -> io::Result<()> {
 /// Returns the labels that a container must have; none if it is selected by its name.
 fn labels(which: &Selector) -> Vec<String> {
     match (which, which.compose_service()) {
-        // Require the one-off label too. An image that Compose has built carries the project and
-        // service labels, and passes them on to any container that uses it.
+        // Require the one-off label too, because the project and service labels are not enough: an
+        // image that Compose has built carries those two, and any container of that image inherits
+        // them.
         (_, Some((project, service))) => vec![
             format!("com.docker.compose.project={project}"),
             format!("com.docker.compose.service={service}"),
@@ -287,7 +288,7 @@ impl Listed {
 
 impl<'a> Docker<'a> {
     /// Returns a client whose requests must all complete within `limit`. Fails if a request would
-    /// start Docker.
+    /// start a stopped Docker by socket activation.
     pub(crate) fn new(socket: &'a Path, limit: Duration) -> Result<Self, Absent> {
         if is_stopped_docker(socket) {
             let reason = "Docker is stopped; run `systemctl start docker`";
@@ -371,7 +372,8 @@ impl<'a> Docker<'a> {
         ))
     }
 
-    /// Returns the response to a request; `None` if there is no such container.
+    /// Sends a GET request, and returns the parsed response. Returns `None` for status 404, as when
+    /// there is no such container.
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Absent> {
         let Program { name: program, unit } = self.program();
         let socket = self.socket.display();

@@ -20,7 +20,8 @@ const CONTAINERS: &str = "/var/lib/docker/containers";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BadReference {
-    /// The container refers to itself, because it has since taken the name of its source.
+    /// The container refers to itself, because it has taken over the name of the container whose
+    /// volumes it inherited.
     Itself,
     Deleted,
 }

@@ -28,8 +28,8 @@ pub const LOST: &str =
 /// The state of the network driver.
 #[derive(Debug, Default)]
 pub struct Driver {
-    /// The IDs of the endpoints that have an IPv6 address. There can be several, because Docker
-    /// creates the endpoints of containers that start together before it joins the first.
+    /// The IDs of the endpoints that have an IPv6 address. There can be several: when containers
+    /// start together, Docker creates all their endpoints before it sends the first `Join`.
     ipv6_endpoints: BTreeSet<String>,
 }
 
@@ -85,8 +85,8 @@ impl Driver {
                     |attached: &Endpoint| attached.id == endpoint || attached.id.is_empty();
                 return Ok(self.release(&endpoint, present.is_some_and(is_present)));
             }
-            // Require a matching ID here, because Docker also deletes the endpoint of a container
-            // that we have refused.
+            // Unlike `Leave`, require a matching ID, because Docker also deletes the endpoint of a
+            // container that we have refused.
             Request::DeleteEndpoint { endpoint } => {
                 let is_present = present.is_some_and(|attached| attached.id == endpoint);
                 return Ok(self.release(&endpoint, is_present));
@@ -236,8 +236,8 @@ fn pool(
     Ok(json!({
         "PoolID": if is_ipv6 { IPV6_POOL } else { IPV4_POOL },
         "Pool": pool,
-        // Name our own address as the gateway, or Docker would request a second address for it. No
-        // container uses the gateway.
+        // Name our own address as the gateway, or Docker would request a second address for the
+        // gateway. No container uses the gateway.
         "Data": { "com.docker.network.gateway": own },
     }))
 }
