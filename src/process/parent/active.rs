@@ -49,8 +49,8 @@ pub(super) struct Generation {
 #[derive(Default)]
 pub(super) struct Replaced {
     pub(super) worker: Option<Child>,
-    /// The old overlay, if the interface name has changed. Its sockets stay open until it is
-    /// removed.
+    /// The old overlay and its sockets, if the interface name has changed. The sockets stay open
+    /// until the old overlay is removed.
     pub(super) overlay: Option<(Reconciler, Sockets)>,
 }
 
@@ -61,7 +61,8 @@ pub(super) struct Active {
     overlay: ManagedOverlay,
     current: Generation,
     shares_netns: bool,
-    /// The worker's summary of its peers. Empty until packets can pass.
+    /// The worker's summary of its peers, such as `2 of 2 peers up`. Empty until the worker is
+    /// ready to carry packets.
     peer_summary: String,
     /// True once the tunnel has become ready with the current configuration.
     has_been_ready: bool,
@@ -220,15 +221,16 @@ impl Active {
         service.reloaded(self.status_line());
     }
 
-    /// Routes the addresses of removed machines into the interface. This is needed only while an
-    /// Alertmanager is running, because it may remember those machines.
+    /// Routes the addresses of removed machines into the interface. The routes are needed only
+    /// while an Alertmanager is running, because only a running Alertmanager may still send to
+    /// those machines.
     pub(super) fn route_removed(&mut self, addresses: BTreeSet<IpNet>) {
         let is_needed = self.member_watch.is_running();
         self.overlay.set_extra_routes(if is_needed { addresses } else { BTreeSet::new() });
     }
 
-    /// Reconciles the overlay. `blocked` are the new blocked prefixes, if another interface or
-    /// route has changed.
+    /// Reconciles the overlay. `blocked` has the new prefixes to block, or is `None` if no
+    /// interface or route of the host has changed.
     pub(super) fn reconcile(
         &mut self,
         blocked: Option<BTreeSet<IpNet>>,
@@ -249,7 +251,7 @@ impl Active {
     }
 
     /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of
-    /// removed files.
+    /// socket files that were recreated.
     pub(super) fn restore_sockets(&mut self, service: &Service, deployment: &Deployment) -> u64 {
         let Generation { config, sockets, .. } = &mut self.current;
         let worker = self.worker.as_ref();
@@ -289,8 +291,8 @@ impl Active {
             self.worker.as_ref().is_some_and(|worker| !worker.is_unresponsive_for(Duration::ZERO));
 
         // With `strict`, keep polling while no Alertmanager runs. The worker reports an
-        // Alertmanager that starts on the overlay. But nothing reports a start outside the overlay,
-        // where `strict` must block the gossip port.
+        // Alertmanager that starts on the overlay. But no event reports an Alertmanager that starts
+        // outside the overlay, and `strict` must then block its gossip port.
         let may_start_outside = self.config().is_strict()
             && self.config().interface.has_alertmanager
             && !self.has_member();
@@ -345,7 +347,8 @@ impl Active {
         }
     }
 
-    /// Tells the worker and the firewall if the member's address has a new listener.
+    /// Tells the worker and the firewall that Alertmanager has started, if the member's address has
+    /// a new listener.
     fn announce_start(&mut self, member: SocketAddr, observed: &NamespaceSockets) {
         let listeners = observed.in_interface_netns().accepting(member);
         if self.member_watch.update_listeners(listeners.map(|socket| socket.cookie).collect()) {
@@ -363,8 +366,8 @@ impl Active {
         self.scan_schedule.is_scan_due()
     }
 
-    /// Scans for conflicts with other software. `open_network_warnings` are the reasons why
-    /// overlay networks are not blocked.
+    /// Scans for conflicts with other software. `open_network_warnings` say why subnets of the
+    /// overlay are not blocked outside the tunnel.
     pub(super) fn scan_conflicts(&mut self, open_network_warnings: &[Warning]) {
         let Generation { config, sockets, .. } = &self.current;
         let RouteConflicts { overlaps, misrouted } =

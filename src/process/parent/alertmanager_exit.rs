@@ -37,7 +37,8 @@ impl ExitWatch {
     /// Returns the message for the worker after a poll of the gossip port, which began at
     /// `polled_at`.
     ///
-    /// `sockets` are those in the interface's namespace; `None` if they could not be listed.
+    /// `sockets` lists the sockets in the interface's namespace, and is `None` if listing them
+    /// failed. Returns `None` if there is nothing to tell the worker.
     pub(super) fn update(
         &mut self,
         reconciler: &Reconciler,
@@ -56,8 +57,8 @@ impl ExitWatch {
         let listeners: Vec<_> = sockets.accepting(address).map(|socket| socket.cookie).collect();
         self.has_udp_socket = sockets.udp.iter().any(|socket| accepts(socket.address, address));
 
-        // Require the UDP socket to be gone too. The kernel's list of TCP listeners can skip an
-        // entry while other listeners are opened or closed.
+        // Count an exit only if the UDP socket is gone too, because the kernel's list of TCP
+        // listeners can skip an entry while other listeners are opened or closed.
         let has_exited = listeners.is_empty() && !self.has_udp_socket && !self.listeners.is_empty();
         self.closed_at = has_exited.then(|| self.closed_at.unwrap_or(polled_at));
         if listeners.is_empty() {

@@ -8,8 +8,9 @@ use tokio::time::Instant;
 /// How long after its start Alertmanager counts as joining. By then, the worker has aborted
 /// Alertmanager's connection attempts to all unreachable peers.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long the warning stays after the last gossip to a member outside the overlay. Such gossip
-/// can be rare: in a large cluster, Alertmanager probes each member only now and then.
+/// How long the warning about a member outside the overlay stays after the last gossip to such a
+/// member. Such gossip can be rare: in a large cluster, Alertmanager probes each member only now
+/// and then.
 const STRAY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]

@@ -21,8 +21,8 @@ use crate::process::join;
 /// How long the address of a removed machine stays routed into the interface. Alertmanager needs
 /// only one unanswered probe in that time to mark the member as failed.
 ///
-/// The route must expire, because it hides any route of another interface to that address. We need
-/// to see such a route, to unblock the address.
+/// The route must expire, because it hides any route of another interface to that address. Such a
+/// route means that the address is used for something else, and must be unblocked.
 const ROUTE_TTL: Duration = Duration::from_secs(120);
 
 /// Keeps the blocked prefixes up to date as other interfaces are added and removed.
@@ -30,8 +30,8 @@ pub(super) struct BlockedPrefixes {
     removed: Removed,
     /// When the last machine was removed, or hushwire started.
     last_removal: Instant,
-    /// The names that the overlay interface has had. A reload to another name keeps the old
-    /// interface for a moment.
+    /// The names that the overlay interface has had. After a reload that changes the name, the old
+    /// interface still exists for a moment, and must not count as another program's.
     interfaces: Vec<String>,
     /// The subnets of the overlay.
     networks: Vec<IpNet>,

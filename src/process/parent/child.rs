@@ -95,7 +95,7 @@ impl Child {
         self.process.id()
     }
 
-    /// Starts the watchdog, and returns it for the worker.
+    /// Starts the watchdog timer, and returns its descriptor to pass to the worker.
     pub(super) fn start_watchdog(&self) -> BorrowedFd<'_> {
         watchdog::feed(&self.watchdog);
         self.watchdog.as_fd()

@@ -14,7 +14,7 @@ use crate::process::error::Error;
 pub(super) struct ConfigSource {
     path: PathBuf,
     last_known_good: LastKnownGood,
-    /// Present with `--watch`.
+    /// Detects changes to the files; `None` without `--watch`.
     watch: Option<Watch>,
     /// The text of the file at the last poll. Used only while the last good copy is in service.
     polled_text: Option<String>,
@@ -59,7 +59,8 @@ impl ConfigSource {
         self.watch.iter().flat_map(Watch::paths).map(PathBuf::as_path)
     }
 
-    /// Returns the last good configuration, if there is one and the file has caused this error.
+    /// Returns the last good configuration to use instead of the file. Returns `None` if the file
+    /// has not caused `error`, or there is no usable copy.
     pub(super) fn fallback(&mut self, error: &Error) -> Option<LoadedConfig> {
         if !error.is_caused_by_file() {
             return None;
@@ -67,7 +68,8 @@ impl ConfigSource {
         // Without a usable copy, the caller reports the error of the file.
         let loaded = LoadedConfig::parse(self.last_known_good.read()?, &self.path).ok()?;
         let current = config::read(&self.path).unwrap_or_default();
-        // An identical copy names the same key files, so the worker would refuse it too.
+        // The worker has refused the file after reading its keys. An identical copy names the same
+        // key files, so the worker would refuse the copy too.
         if matches!(error, Error::Refused(_)) && loaded.text() == current {
             return None;
         }
@@ -80,8 +82,8 @@ impl ConfigSource {
             self.last_known_good.usable_path().display()
         );
 
-        // Revoke the copy's public keys that the invalid file no longer contains, because the
-        // operator may have removed a machine. If the file cannot be read, no key is revoked.
+        // Revoke each public key that is in the last good copy but not in the invalid file, because
+        // the operator may have removed a machine. If the file cannot be read, no key is revoked.
         let revoked = loaded.shared_config().keys_missing_in(&current);
         match revoked.len() {
             0 => {}

@@ -49,8 +49,8 @@ pub(super) fn previous(tun: Option<&Tun>) -> Option<Endpoint> {
 /// Returns the container whose namespace holds `tun`. This does not query Docker, which may itself
 /// be waiting for hushwire.
 fn find_by_tun(tun: &Tun) -> Option<Endpoint> {
-    // An error below means that there is no such container: either it has exited and its namespace
-    // is gone, or Docker is absent and so is its directory.
+    // An error below means that there is no such container: either the container has exited and its
+    // namespace is gone, or Docker is not running and `SANDBOXES` does not exist.
     let tun_namespace = Namespace::from(tun.namespace().ok()?);
     let files = fs::read_dir(SANDBOXES).ok()?.flatten();
     let names = files.filter_map(|file| file.file_name().into_string().ok());
@@ -71,7 +71,8 @@ pub(super) fn remember(container: &Endpoint) -> io::Result<()> {
     fs::write(FILE, serde_json::to_vec(container)?)
 }
 
-/// Deletes the file. Failure is harmless, because the namespace that it names is gone.
+/// Deletes the record of the container. Failure is harmless, because the recorded namespace no
+/// longer exists.
 pub(super) fn forget() {
     let _ = fs::remove_file(FILE);
 }

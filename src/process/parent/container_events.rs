@@ -21,8 +21,8 @@ pub(super) struct ContainerEvents {
 }
 
 impl ContainerEvents {
-    /// Subscribes to the events in the interface's namespace. Returns `None` unless the namespace
-    /// was selected by a process that is still running.
+    /// Subscribes to the events in the interface's namespace. Returns `None` unless `netns` names a
+    /// container or a process, and that process is still running.
     pub(super) fn subscribe(reconciler: &Reconciler, gossip_port: u16) -> Option<Self> {
         let process = running_owner(reconciler)?;
         let (routes, tables, closed_ports) = reconciler.in_interface_namespace(|| {

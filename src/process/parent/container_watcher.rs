@@ -66,7 +66,7 @@ impl ContainerWatcher {
         }
     }
 
-    /// Records that the helper works.
+    /// Records that the helper has sent a report, and forgets earlier failures.
     pub(super) fn on_report(&mut self) {
         if let Some(helper) = &mut self.helper {
             helper.has_reported = true;

@@ -40,8 +40,8 @@ pub(crate) fn declared(config: &Config, mtu: Option<u16>) -> Overlay {
 /// Returns the routes of a configuration, except to subnets in which another interface has an
 /// address.
 ///
-/// Such a route would cut the host off from that subnet. A host route affects only one address, so
-/// it is always kept.
+/// A route to such a subnet would cut the host off from that subnet. A route to a single address
+/// (/32 or /128) is always kept.
 pub(super) fn usable_routes(config: &Config, tun: Option<&Tun>) -> BTreeSet<IpNet> {
     let foreign = LazyCell::new(|| foreign_addresses(config, tun, |_, _| true));
     routes(config)
@@ -59,7 +59,7 @@ pub(super) fn foreign_addresses(
     include: impl Fn(&str, u32) -> bool,
 ) -> Vec<UsedAddress> {
     // Exclude our own interface by its current name too, because another program may have renamed
-    // it. If it was deleted, the lookup fails, but then it has no address to exclude.
+    // it. The lookup fails for a deleted interface, which has no address to exclude.
     let current = tun.and_then(|tun| Tun::present_name(tun).ok());
     let networks: Vec<_> = routes(config).chain(config.interface.address.iter().copied()).collect();
 
@@ -74,7 +74,7 @@ fn routes(config: &Config) -> impl Iterator<Item = IpNet> {
     config.peers.iter().flat_map(|peer| &peer.allowed_ips).map(IpNet::trunc)
 }
 
-/// Returns the addresses of peers with their own rules, grouped by those rules.
+/// Returns the allowed IPs of the peers that have their own `allow` rules, grouped by those rules.
 fn exceptions(config: &Config) -> Vec<(BTreeSet<IpNet>, Vec<Rule>)> {
     let mut exceptions: Vec<(BTreeSet<IpNet>, Vec<Rule>)> = Vec::new();
     for peer in &config.peers {

@@ -1,7 +1,7 @@
 //! Spawns the processes that resolve peers' host names, because the worker may not spawn any.
 //!
-//! The worker reads their output. It is untrusted input from the network, so the parent never reads
-//! it.
+//! Only the worker reads their output. That output is untrusted input from the network, so the
+//! parent never reads it.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -15,7 +15,7 @@ use crate::config::{Host, PeerEndpoint};
 use crate::process::channel::{HostNameIndex, ToWorker};
 use crate::process::resolver::{self, Question};
 
-/// The maximum number of concurrent lookups. The worker requests fewer.
+/// The maximum number of concurrent lookups. The worker's own limit is lower.
 const MAX_PROCESSES: usize = 64;
 
 /// The running resolver processes.
@@ -36,7 +36,8 @@ impl Resolvers {
     /// Starts a lookup of a peer's host name, and passes its output to the worker.
     pub(super) fn resolve(&mut self, active: &Active, worker: &Child, name: HostNameIndex) {
         if std::mem::replace(&mut self.worker, worker.id()) != worker.id() {
-            // Nobody will read the results of the previous worker's lookups.
+            // The worker was replaced. Expire the previous worker's lookups, because nobody will
+            // read their results.
             let now = Instant::now();
             for lookup in &mut self.running {
                 lookup.deadline = now;

@@ -1,8 +1,8 @@
 //! The events on the host that wake the parent: changes of routes, IPsec policies and files, and
 //! the closing of the gossip port.
 //!
-//! An event only schedules the next check. The firewall must be repaired without that delay, so
-//! firewall_watch.rs watches it separately.
+//! An event only schedules the next check. A changed firewall cannot wait for that check, so
+//! firewall_watch.rs watches the firewall separately.
 
 use std::future::pending;
 use std::path::Path;
@@ -21,7 +21,8 @@ pub(super) struct Events {
     files: Notifications,
     /// True if the limit on inotify watches is reached.
     lacks_watches: bool,
-    /// `None` unless the overlay has an IPv6 address, and the host uses IPsec.
+    /// Changes of IPsec policies. Subscribed only if the overlay has an IPv6 address and the host
+    /// uses IPsec.
     ipsec: Option<Notifications>,
     /// The gossip port, and notifications that a UDP socket on that port was closed, as happens
     /// when Alertmanager exits.
@@ -102,7 +103,7 @@ impl Events {
     /// Returns true if changes in the interface's namespace cause events.
     ///
     /// A namespace that is given by a path must be polled. No event reports its deletion, and a
-    /// netlink socket inside it would keep it alive.
+    /// netlink socket for other events would keep the namespace alive.
     pub(super) fn covers_namespace(&self, place: &NetnsTarget) -> bool {
         *place == NetnsTarget::Own || self.container.is_some()
     }

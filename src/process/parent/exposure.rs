@@ -38,15 +38,16 @@ pub(super) struct Exposure {
     last_sockets: Option<NamespaceSockets>,
     /// The socket cookies of the listeners that already existed when hushwire started.
     initial_listeners: Option<Vec<u64>>,
-    /// The socket cookies of the host's listeners while the member was on the overlay. A listener
-    /// that remains after the member has exited belongs to another program.
+    /// The socket cookies of the host's listeners, recorded while the member was on the overlay.
+    /// They belong to other programs, so they cause no warning after the member has exited.
     unrelated_listeners: Vec<u64>,
     own_confinement: Confinement,
     interface_confinement: Confinement,
     /// True if the expected member does not listen on its overlay address, but something listens on
     /// the gossip port at the wildcard address or another non-loopback address.
     is_member_replaced: bool,
-    /// The warning if the member is missing from the overlay, and a gossip port is open outside it.
+    /// The warning to show if the member does not listen on the overlay, and a gossip port is open
+    /// outside the overlay.
     warning: Option<Warning>,
 }
 
@@ -59,8 +60,8 @@ impl Exposure {
         Warning::outside(outside, &self.deployment)
     }
 
-    /// Returns the rules for hushwire's own namespace and for the interface's namespace; `None` if
-    /// no socket has changed.
+    /// Returns the rules of `strict` for hushwire's own namespace and for the interface's
+    /// namespace, in that order. Returns `None` if no socket has changed since the last call.
     pub(super) fn update(
         &mut self,
         config: &Config,
@@ -106,7 +107,7 @@ impl Exposure {
 
     /// Returns a warning if a socket suggests that the member gossips outside the overlay.
     ///
-    /// `confined` are the rules in the namespace of the interface.
+    /// `confined` has the rules of `strict` in the interface's namespace.
     fn explain_missing_member(
         &self,
         config: &Config,

@@ -16,9 +16,9 @@ pub(super) struct LoadedConfig {
     text: String,
     config: Config,
     key_files: Vec<PathBuf>,
-    /// Why the file is not in use, if this is the last good configuration.
+    /// Why the last good copy was loaded instead of the file; `None` if the file itself was loaded.
     fallback_reason: Option<String>,
-    /// Public keys that the file no longer has. No peer may use them.
+    /// Public keys that are in the last good copy, but no longer in the file. No peer may use them.
     revoked: Revoked,
     /// A memory file in which a worker saves the changes of `wg set` for the next worker. The
     /// changes last until the next reload. The parent never reads this file.
@@ -49,7 +49,7 @@ impl LoadedConfig {
         })
     }
 
-    /// Marks this as the fallback for an unusable file.
+    /// Marks this configuration as the last good copy, loaded because the file is unusable.
     pub(super) fn into_fallback(self, fallback_reason: String, revoked: Revoked) -> Self {
         Self { fallback_reason: Some(fallback_reason), revoked, ..self }
     }
@@ -91,7 +91,8 @@ impl LoadedConfig {
         Ok(self.settings_file.get_or_init(|| file).as_fd())
     }
 
-    /// Returns the configuration for all machines, including revoked ones.
+    /// Returns the configuration that all machines share. It still has the peers whose keys are
+    /// revoked.
     pub(super) fn shared_config(&self) -> &Config {
         &self.config
     }
@@ -99,9 +100,9 @@ impl LoadedConfig {
     /// Returns the configuration of the machine with this `[[peer]]` block.
     pub(super) fn for_block(&self, block: Option<usize>) -> Config {
         let mut config = self.config.clone().for_block(block);
-        // Add the endpoints from the site file, as the worker has just done. Both lists must match,
-        // because the worker refers to an endpoint by its index. An invalid site file is ignored
-        // here; `hushwire check` warns of it.
+        // Add the endpoints from the site file, as the worker has just done. The parent's and the
+        // worker's lists of endpoints must match, because the worker refers to an endpoint by its
+        // index. An invalid site file is ignored here; `hushwire check` warns of it.
         if let (Some(_), Ok(Some(site))) = (block, Site::read(&config.path)) {
             site.add_services(&mut config);
         }

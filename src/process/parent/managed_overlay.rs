@@ -23,13 +23,14 @@ use crate::sys::tun::Tun;
 pub(super) struct Declaration {
     pub(super) overlay: Overlay,
     pub(super) target: NetnsTarget,
-    /// The container that has the interface, with Docker's network driver.
+    /// The container that has the interface, if hushwire runs as Docker's network driver.
     pub(super) container: Option<Endpoint>,
 }
 
 /// The result of one reconciliation.
 pub(super) struct Pass {
-    /// The number of parts that another program had changed.
+    /// The number of parts of the overlay that were corrected because another program had changed
+    /// them.
     pub(super) corrections: u64,
     pub(super) has_come_up: bool,
     /// Why the overlay is down. This error has already been logged.
@@ -40,7 +41,8 @@ pub(super) struct ManagedOverlay {
     reconciler: Reconciler,
     container: Option<Endpoint>,
     status: OverlayStatus,
-    /// Tracks how long the interface has been waiting for its container for the same reason.
+    /// Delays the warning that the interface waits for its container. The delay restarts when the
+    /// reason for waiting changes.
     wait_warning: Debounce,
 }
 
@@ -80,7 +82,8 @@ impl ManagedOverlay {
             && self.container.is_some()
             && matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
         {
-            // The container exited while hushwire was not running, so Docker could not report it.
+            // The container exited while hushwire was not running, so Docker could not report the
+            // exit to the driver.
             self.set_container(None);
             state = self.reconciler.apply();
         }
@@ -144,8 +147,8 @@ impl ManagedOverlay {
     /// Switches to another overlay, and runs `commit` as the last step. After an error, the current
     /// overlay stays in service.
     ///
-    /// An interface with a new name comes up beside the old one, whose reconciler is returned for
-    /// removal.
+    /// If the interface name changes, the new interface comes up beside the old one. The old
+    /// reconciler is then returned, so that the caller can remove the old interface.
     ///
     /// # Errors
     /// Fails if `commit` fails. A reload also fails if the new overlay cannot come up although the

@@ -143,7 +143,7 @@ pub fn run(options: Options, service: Service) -> Result<(), Error> {
 
 /// Like [`run`], with more options.
 pub(crate) fn run_as(mode: Mode, options: Options, service: Service) -> Result<(), Error> {
-    // Do this first: a child process must not regain capabilities.
+    // Drop capabilities before anything is spawned, so that no child process can regain them.
     sandbox::drop_rights(BASE_CAPABILITIES | NETNS_CAPABILITIES).map_err(Error::Sandbox)?;
 
     let docker = service.copy_stored(sockets::DOCKER);
@@ -318,7 +318,7 @@ impl Parent {
         Ok(())
     }
 
-    /// Shuts down after a signal. The firewall stays.
+    /// Shuts down after a signal. The firewall table stays installed.
     async fn stop(&mut self) {
         self.service.stopping();
         if let Some(active) = &self.active {
@@ -345,8 +345,9 @@ impl Parent {
         active.idle_until()
     }
 
-    /// Stops the worker, which encrypts its buffered gossip for the next start. That start may use
-    /// a new key, so the worker is first sent this machine's public keys from the current file.
+    /// Stops the worker, which encrypts its buffered gossip for the next start. The next start may
+    /// use a rotated key, so first send the worker the public keys that the file now has for this
+    /// machine.
     async fn stop_worker(&mut self) {
         let Some(active) = &mut self.active else { return };
 
@@ -474,9 +475,10 @@ impl Parent {
     /// Handles a starting worker that has read its keys and found its `[[peer]]` block.
     async fn on_keys_read(&mut self, block: Option<usize>) -> Result<(), Error> {
         self.startup.set_ready(block);
-        // Replacing a worker writes to the disk, and the old worker cannot exit during a write of
-        // its own. So while the disk stalls, let that worker serve, and keep the event loop
-        // running, which also feeds the service manager's watchdog.
+        // Test the disk first, and activate the new worker once the disk has responded. A stalled
+        // disk would block the replacement: the parent writes to the disk, and the old worker
+        // cannot exit during a write of its own. Meanwhile the old worker serves, and the event
+        // loop keeps feeding the service manager's watchdog.
         if self.worker().is_some() && self.outage_log.start_sync() {
             return Ok(());
         }
@@ -574,7 +576,8 @@ impl Parent {
 
         sandbox::drop_rights(BASE_CAPABILITIES | needed).map_err(Error::Sandbox)?;
         if is_reload_pending {
-            // The file may have changed since it was read.
+            // A client requested a reload while the old worker drained. Reload again, because the
+            // file may have changed since it was read for this worker.
             self.reload();
         }
         Ok(())
@@ -612,7 +615,8 @@ impl Parent {
         changed
     }
 
-    /// Returns where the interface of a configuration belongs, and the container that has it.
+    /// Returns the namespace in which the interface belongs and, under Docker's network driver, the
+    /// container that has the interface.
     fn netns_target(&self, config: &Config) -> (NetnsTarget, Option<Endpoint>) {
         if let Some(active) = &self.active
             && active.config().docker_plugin == config.docker_plugin
@@ -663,8 +667,8 @@ impl Parent {
             warn!(%error, "cannot remove rules and routes of hushwire 0.1");
         }
 
-        // Remove the table that was installed to protect the addresses in an invalid configuration
-        // file. It uses the empty string as its interface name.
+        // Remove the table that blocked the addresses named in an invalid configuration file. That
+        // table has the empty string as its interface name.
         overlay::remove_firewall("", target);
 
         // If the last good configuration has a different interface name, remove that interface's
@@ -685,8 +689,8 @@ impl Parent {
 
         if published.is_err() {
             // Remove the outdated file, which would mislead the launcher. Without the file, the
-            // launcher reads the configuration. A failure to remove it has the same cause as the
-            // error that we return.
+            // launcher reads the configuration. Ignore a failed removal: it has the same cause as
+            // the failed write, whose error we return.
             let _ = std::fs::remove_file(&path);
         }
         published
@@ -860,8 +864,8 @@ impl Parent {
                 sockets::send_tcp(worker, number, is_ipv4, fwmark);
             }
             FromWorker::Count => {
-                // Only schedule a check, and respond first. The check could block, because another
-                // program can hold the kernel's routing lock for seconds.
+                // Respond now, and only schedule a check. Running the check first could delay the
+                // response, because another program can hold the kernel's routing lock for seconds.
                 self.is_dirty = true;
                 let reconciler = active.overlay().reconciler();
                 // If the table is missing, report zero. The scheduled check reinstalls the table.
@@ -896,7 +900,8 @@ impl Parent {
             false if !active.config().docker_plugin => Err(NO_DRIVER.to_owned()),
             false => Err(active.overlay().status().detail.clone()),
         };
-        // Publish first: the response to Docker's next request depends on the container.
+        // Publish the state before the result. The worker must know which container has the
+        // interface before it handles Docker's next request.
         active.publish(&self.status);
         active.send(&ToWorker::Docker(response));
     }
@@ -909,8 +914,9 @@ impl Parent {
         };
         self.container_watcher.on_report();
 
-        // Poll for Alertmanager's exit before changing the target. While Docker itself is stopping,
-        // it does not report the container's exit, and only the old target's pidfd shows that exit.
+        // Poll for Alertmanager's exit before changing the target. While the Docker daemon is
+        // stopping, it does not report the container's exit, and only the old target's pidfd shows
+        // that exit.
         active.poll_alertmanager();
 
         let is_running = matches!(target, NetnsTarget::Of(..));

@@ -10,7 +10,7 @@ use crate::overlay::{NetnsTarget, Reconciler, State};
 
 /// Poll interval after an error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Poll interval while Docker works on the interface.
+/// Poll interval while Docker moves the interface into a container and configures it.
 const DOCKER_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of the overlay after the last reconciliation.
@@ -20,7 +20,7 @@ pub(super) struct OverlayStatus {
     /// Why the overlay is not up, and what to do. This text appears in `status`, the log and
     /// systemd's status line.
     pub(super) detail: String,
-    /// The declared addresses that the interface cannot have.
+    /// The declared addresses that could not be assigned to the interface.
     pub(super) missing: Vec<IpNet>,
     pub(super) poll_interval: Duration,
     /// True if hushwire may report readiness to the service manager: the overlay is up, or waits

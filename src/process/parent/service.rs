@@ -134,7 +134,8 @@ impl Service {
         }
         self.phase = Phase::Reloading;
 
-        // systemd compares the time with its own clock.
+        // Use `CLOCK_MONOTONIC`, because systemd compares this timestamp with its own reading of
+        // that clock.
         let now = clock_gettime(ClockId::Monotonic);
         let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1000;
         self.send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
@@ -167,12 +168,13 @@ impl Service {
         }
     }
 
-    /// Returns how often the watchdog needs a ping, if there is one.
+    /// Returns how often the service manager's watchdog needs a ping; `None` without a watchdog.
     pub(super) fn ping_interval(&self) -> Option<Duration> {
         self.ping_interval
     }
 
-    /// Pings the watchdog, if there is one. The worker's packet loop must be running.
+    /// Pings the watchdog, if there is one. Call this only when the worker has shown that its
+    /// packet loop is running.
     pub fn alive(&mut self) {
         if self.ping_interval.is_some() {
             self.send("WATCHDOG=1");

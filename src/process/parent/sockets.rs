@@ -61,7 +61,8 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Opens the sockets of a configuration, and reuses the current ones that it still needs.
+    /// Opens the sockets of a configuration. Sockets in `current` are reused if the new
+    /// configuration still needs them.
     ///
     /// # Errors
     /// [`Error`] if a port or a file is in use.
@@ -134,8 +135,8 @@ impl Sockets {
     /// Recreates listening sockets whose files another program has removed, and sends them to the
     /// worker.
     ///
-    /// Returns their paths. Without the control socket, `hushwire status` and `wg` find no
-    /// hushwire.
+    /// Returns the paths of the recreated files. While the control socket's file is missing,
+    /// `hushwire status` and `wg` cannot find this hushwire.
     pub(super) fn restore(
         &mut self,
         interface: &str,
@@ -160,8 +161,8 @@ impl Sockets {
                     restored.push(file.path().to_owned());
                     *current = Listener::shared((file, listener));
                 }
-                // systemd creates the socket's directory. If it was removed, the service's user
-                // lacks the permission to recreate it.
+                // systemd creates the socket's directory. If the directory was removed too, the
+                // service's user lacks the permission to recreate it.
                 Err(BindError::System(path, error))
                     if error.kind() == io::ErrorKind::PermissionDenied && deployment.is_host() =>
                 {
@@ -229,7 +230,8 @@ impl Sockets {
         self.tcp.restore(fwmark, worker);
     }
 
-    /// Tells a new worker if its sockets are not bound to the configured port, for `status`.
+    /// Sends a new worker the UDP port in use if that is not the configured port, so that `status`
+    /// shows it.
     pub(super) fn report_port(&self, worker: &Child) {
         if self.port_problem.is_some() {
             send_port(worker, &self.udp);
@@ -288,7 +290,8 @@ fn send_port(worker: &Child, udp: &Udp) {
     worker.send(&ToWorker::Port { port: udp.port(), sockets }, &fds);
 }
 
-/// Returns the UDP sockets of a configuration, and the reason if they are not bound to its port.
+/// Returns the UDP sockets of a configuration. If they use a temporary port, also returns why the
+/// configured port could not be bound.
 async fn open_udp(
     config: &Config,
     current: Option<&Sockets>,
@@ -392,7 +395,8 @@ async fn bind_underlay(
 /// Returns the metrics socket, or the reason why there is none yet.
 ///
 /// Gossip does not depend on metrics, so a failure to bind is normally just a warning. It is an
-/// error only if a reload changes the address, and the cause is not a port in use.
+/// error only if a reload changes the address, and binding fails for a reason other than the port
+/// being in use.
 async fn bind_metrics(
     config: &Config,
     current: Option<(&Config, &Sockets)>,

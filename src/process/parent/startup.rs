@@ -14,8 +14,8 @@ use super::loaded_config::LoadedConfig;
 use super::service::Service;
 use crate::process::error::Error;
 
-/// How long a new worker may take to read its keys, or the disk to respond. The service manager
-/// waits for 10 s.
+/// How long a new worker may take to read its keys, or the disk to respond. It is below the service
+/// manager's timeout of 10 s.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a first start keeps retrying while its port or socket is in use. Including the first
 /// and last attempts, the start stays within the service manager's timeout of 10 s.
@@ -58,7 +58,7 @@ struct StartingWorker {
 struct Ready {
     /// The index of this machine's `[[peer]]` block.
     block: Option<usize>,
-    /// When the wait counts as a stall; `None` once that was reported.
+    /// When the wait for the disk counts as a stall; `None` once the stall has been reported.
     stall_at: Option<Instant>,
 }
 
@@ -172,7 +172,7 @@ impl Startup {
         }
     }
 
-    /// Returns true, once, if a worker that is ready has waited too long.
+    /// Returns true, once, if a worker has read its keys, and has waited too long for the disk.
     pub(super) fn take_stall(&mut self) -> bool {
         let ready = self.starting.as_mut().and_then(|starting| starting.ready.as_mut());
         ready.is_some_and(|ready| ready.stall_at.take_if(|at| *at <= Instant::now()).is_some())
@@ -197,7 +197,7 @@ impl Startup {
     }
 
     /// Schedules a retry if a port or socket is in use, such as by an exiting hushwire. Returns
-    /// false otherwise.
+    /// false for any other error, or once [`IN_USE_TIMEOUT`] has passed.
     pub(super) fn delay(&mut self, attempt: &Attempt, error: &Error) -> bool {
         if !error.is_in_use() {
             return false;
@@ -220,7 +220,7 @@ impl Startup {
         }
     }
 
-    /// Records why the start has failed, and logs it if it is new.
+    /// Records why the start has failed, and schedules a retry. Logs the reason if it has changed.
     pub(super) fn wait_for_fix(&mut self, text: String) {
         if self.failure.as_ref().is_none_or(|failure| failure.reason != text) {
             error!("cannot start, waiting for a fix:\n{text}");

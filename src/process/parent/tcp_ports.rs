@@ -1,7 +1,7 @@
 //! The listening ports of the TCP fallback.
 //!
-//! Such a port can be in use by another program. UDP does not depend on it, so hushwire continues
-//! and retries.
+//! Such a port can be in use by another program. The UDP tunnel does not depend on that port, so
+//! hushwire continues, and retries binding it.
 
 use std::io;
 use std::net::TcpListener;
@@ -25,7 +25,8 @@ pub(super) struct TcpPorts {
 }
 
 impl TcpPorts {
-    /// Opens the ports of a configuration, and reuses the current ones that it still needs.
+    /// Opens the TCP ports of a configuration. Listeners in `current` are reused if their port is
+    /// still configured.
     pub(super) fn open(interface: &Interface, current: Option<&Self>) -> Self {
         let mut ports = Self::default();
         for &port in &interface.tcp_ports {

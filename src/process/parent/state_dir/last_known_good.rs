@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::config::strict;
 use crate::sys::file;
 
-/// The default directory of the copy. systemd passes its own.
+/// The default directory of the copy. Under systemd, `$STATE_DIRECTORY` is used instead.
 const DIRECTORY: &str = "/var/lib/hushwire";
 
 /// The copy of a configuration file.
@@ -39,8 +39,8 @@ impl LastKnownGood {
         if is_current { verbatim } else { self.0.clone() }
     }
 
-    /// Returns the path of the verbatim copy. That copy exists only if the main copy has `strict`
-    /// commented out, so that version 0.3 can read it.
+    /// Returns the path of the verbatim copy. The main copy has `strict` commented out, so that
+    /// version 0.3 can parse it. The verbatim copy exists only if the two texts differ.
     fn verbatim_path(&self) -> PathBuf {
         let mut path = self.0.clone();
         path.as_mut_os_string().push(".verbatim");
@@ -78,7 +78,7 @@ impl LastKnownGood {
         }
         let Err(error) = replace(&self.0, &hidden) else { return Ok(()) };
 
-        // On a full disk, reuse the space of the older copy.
+        // The disk may be full, so try to overwrite the older copy in place.
         if overwrite(&self.0, hidden.as_bytes()).is_ok() {
             return Ok(());
         }

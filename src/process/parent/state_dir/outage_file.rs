@@ -20,7 +20,7 @@ use crate::process::clock::unix_time;
 /// The outage log of one configuration file.
 pub(crate) struct OutageFile {
     path: PathBuf,
-    /// `None` before the first worker.
+    /// `None` until the file is opened for the first worker.
     file: Option<File>,
     /// A channel that closes when the write of [`Self::start_sync`] has finished.
     sync: Option<oneshot::Receiver<()>>,
@@ -84,15 +84,15 @@ impl OutageFile {
         self.file.as_ref()
     }
 
-    /// Records that hushwire stops. The worker must have exited, or its next heartbeat overwrites
-    /// this.
+    /// Records that hushwire stops. Call this after the worker has exited, or the worker's next
+    /// heartbeat overwrites the record.
     pub(crate) fn end(&self) {
         self.write(RunState::Stopped);
     }
 
     fn write(&self, state: RunState) {
         if let Some(file) = &self.file {
-            // If this fails, the worker's last heartbeat applies.
+            // Ignore errors: the log then keeps the worker's last heartbeat.
             let _ = heartbeat(state).write(file);
         }
     }

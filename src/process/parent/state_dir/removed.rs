@@ -134,7 +134,7 @@ fn has_address(config: &Config, address: IpAddr) -> bool {
         || config.own_addresses().contains(&address)
 }
 
-/// Returns the addresses in a list. Other lines are comments.
+/// Reads the addresses from the file at `path`. Lines that are not an address are ignored.
 fn read(path: &Path) -> io::Result<Vec<IpAddr>> {
     if !path.exists() {
         return Ok(Vec::new());
