@@ -162,10 +162,11 @@ impl Worker {
             return Ok(None);
         };
 
-        // Count the uptime from here: a reload can wait a long time for the disk.
+        // Count the uptime from here, not from the start of the process. During a reload, the
+        // parent can wait a long time for the disk before it sends the sockets.
         let clock = Clock::start();
         let mut sockets = Descriptors(sockets.into_iter().zip(fds).collect());
-        // If the interface has already been deleted, the parent sends another one.
+        // Ignore errors: if the interface has already been deleted, the parent sends a new TUN.
         let tun = sockets.take(Socket::Tun).and_then(|tun| Tun::from_fd(tun).ok());
         let port = config.interface.listen_port;
         let udp = Udp::from_sockets(port, sockets.take(Socket::Udp4), sockets.take(Socket::Udp6));
@@ -297,8 +298,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Does the periodic work, and sends the heartbeat. If the packet loop hangs, this blocks too,
-    /// and the parent replaces the worker.
+    /// Does the periodic work, and sends the heartbeat. If the packet loop hangs, this function
+    /// blocks too, and the parent replaces the worker.
     async fn on_heartbeat(&mut self) -> Result<(), Ended> {
         if self.monitor.has_trouble() {
             // Poll while any peer is down or has a symptom. The packet loop announces the end of a
@@ -421,7 +422,8 @@ impl Worker {
             Event::Established { peer, endpoint } => {
                 self.underlay.remember_endpoint(peer, endpoint);
                 self.poll().await?;
-                // There may have been no route to the peer before, and so no path MTU.
+                // Update the MTU: until now, there may have been no route to the peer, and so no
+                // known path MTU.
                 self.underlay.update_mtu(&self.config).await;
             }
             // Nothing to do: this event covers only UDP, and `poll` already re-resolves the host

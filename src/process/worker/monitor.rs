@@ -34,8 +34,8 @@ use crate::tunnel::{Condition, Device, PublicKey, Symptom, Trouble};
 const MAX_UNKNOWN_KEYS: usize = 100;
 /// The maximum size of a response with outages. It fits into one packet at the usual MTUs.
 const MAX_OUTAGES_LEN: usize = 1000;
-/// How long after a start or reload a peer may stay silent without a warning. A rollout reaches the
-/// machines in turn.
+/// How long after a start or reload a peer may stay silent without a warning. During a rollout, the
+/// peer may not have the new configuration yet.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
 const NO_ROUTE: &str = "this machine has no route to any peer: waiting for its network";
 
@@ -50,8 +50,8 @@ pub(super) struct Monitor {
     /// Delays the warning that there is no route, because at boot hushwire can start before the
     /// network.
     no_route_warning: Debounce,
-    /// Delays the warning that a peer leaves connections unanswered, which is normal while its
-    /// container is being replaced.
+    /// Delays the warning that a peer leaves connections unanswered. That is normal while the
+    /// peer's container is being replaced.
     unanswered_warnings: BTreeMap<PublicKey, Debounce>,
     /// When the interface went down or lost its overlay address; `None` while it works.
     interface_down_since: Option<Instant>,
@@ -74,7 +74,7 @@ struct CachedCluster {
 /// One reason why gossip with a peer fails.
 struct Evidence {
     cause: Cause,
-    /// The reason in the outage log.
+    /// The label under which the outage log records this reason.
     label: &'static str,
     /// When the failure began; `None` if that is unknown.
     since: Option<Instant>,
@@ -181,7 +181,7 @@ impl Monitor {
         }
     }
 
-    /// Records in the outage log which peers gossip currently cannot reach.
+    /// Records in the outage log the peers with which gossip currently fails.
     pub(super) fn record_outages(&mut self, config: &Config, state: &State, clock: &Clock) {
         let now = Clock::now();
         let wall = clock.wall();
@@ -357,8 +357,9 @@ impl Monitor {
             }
 
             let mut responses = queries.run(query).await?;
-            // The reports are at most half a second old, however slow the link is: the query
-            // ignores later ones.
+            // Compare each report's timestamp with the current time, to get that machine's clock
+            // offset. A slow link cannot skew the offset much: the query ignores reports that take
+            // more than half a second.
             let now = unix_time();
             let mut outside = Vec::new();
             let mut clock_offsets = BTreeMap::new();
@@ -410,8 +411,8 @@ impl Monitor {
         });
         let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
 
-        // Also accept the keys in our own log, which can belong to machines that were removed from
-        // the configuration since.
+        // When decoding responses, also recognize the keys in our own outage log. They can belong
+        // to machines that have since been removed from the configuration.
         let records = machines.iter().flat_map(|machine| &machine.record);
         let logged = records.flat_map(|record| &record.outages);
         let keys = machines.iter().map(|machine| machine.public_key);

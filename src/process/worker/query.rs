@@ -34,7 +34,8 @@ pub(super) struct Query<T> {
     /// The size of the longest response, in bytes.
     pub(super) max_len: usize,
     pub(super) decode: Decoder<T>,
-    /// Returns true if the sender of a response can relay the request to a machine.
+    /// Returns true if this response shows that its sender reaches the machine with this key, and
+    /// so can relay the request to that machine.
     pub(super) can_relay_to: fn(&T, &PublicKey) -> bool,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Servers {
     /// Passes Docker's requests to the worker; `None` once another worker takes over.
     docker_sender: Option<mpsc::Sender<driver::Call>>,
     docker_requests: mpsc::Receiver<driver::Call>,
-    /// Docker's server accepts connections until this is dropped.
+    /// The server for Docker's requests accepts connections until this sender is dropped.
     docker_server: Option<oneshot::Sender<()>>,
     driver: Driver,
     pending_request: Option<Pending>,
@@ -128,7 +128,7 @@ impl Servers {
         }
     }
 
-    /// Stops accepting requests, so that the next worker gets them.
+    /// Stops accepting requests, so that new requests go to the next worker.
     ///
     /// Requests that Docker has already sent are still handled, because Docker would retry them
     /// without their body.

@@ -38,8 +38,8 @@ impl Settings {
     pub(super) fn new(file: File) -> Self {
         let mut settings = Self { file, changes: Vec::new(), removed_peers: Vec::new() };
         let mut bytes = Zeroizing::new(vec![0; settings.length()]);
-        // The file offset is shared between processes, so leave it unchanged. Before the first
-        // change, the file is empty and does not parse.
+        // Read at an explicit position, because other processes share the file offset. Before the
+        // first change, the file is empty and does not parse.
         if settings.file.read_exact_at(&mut bytes, 0).is_ok()
             && let Ok(text) = str::from_utf8(&bytes)
             && let Ok(Request::Set(changes)) = parse_request(text, |_| None)
@@ -54,8 +54,8 @@ impl Settings {
         self.changes.clone()
     }
 
-    /// Returns the changes of a request that have an effect, or logs why it is refused. `port` is
-    /// the UDP port in use.
+    /// Returns those changes of a `wg set` request that have an effect. If the request is refused,
+    /// logs the fix and returns an error. `port` is the UDP port in use.
     pub(super) fn validate(
         &self,
         mut request: Vec<Change>,
@@ -68,7 +68,8 @@ impl Settings {
             Change::Peer(peer) => Some(&mut peer.public_key),
             _ => None,
         });
-        // During a key rotation, the device knows a peer by the first of its two keys.
+        // During a key rotation, a peer has two keys. Replace either one with the first, which
+        // identifies the peer in the device.
         for key in device.peers.iter_mut().map(|peer| &mut peer.public_key).chain(requested) {
             if let Some(peer) = config.peers.iter().find(|peer| peer.has_key(key)) {
                 *key = peer.public_key;
@@ -147,8 +148,8 @@ enum Fix {
     Reload,
 }
 
-/// Returns the changes of a request that have an effect. `removed` are the configured peers that an
-/// earlier `wg set` has removed.
+/// Returns the changes of a request that have an effect. `removed_peers` are the configured peers
+/// that an earlier `wg set` has removed.
 ///
 /// # Errors
 /// A change needs the parent's privileges. The error says what to do instead.

@@ -1,9 +1,9 @@
 //! Resolves the host names of endpoints at the start, and again whenever an endpoint's transport
 //! (UDP or TCP) does not reach the peer.
 //!
-//! Each name has a task, so that a slow lookup delays no other. The last addresses stay in use
-//! while the name server is unreachable. The device gets all addresses of a peer, and tries them in
-//! turn.
+//! Each name has a task, so that a slow lookup delays no other. The last resolved addresses stay in
+//! use while the name server is unreachable. The device gets all addresses of a peer, and tries
+//! them in turn.
 
 use std::collections::HashSet;
 use std::io;
@@ -93,7 +93,8 @@ struct Failure {
 }
 
 impl Refresh {
-    /// Returns true if a lookup is due. The delay is half as long as the failure has lasted.
+    /// Returns true if a lookup is due. The delay between lookups is half the time that the failure
+    /// has lasted, within the backoff limits.
     fn poll(&mut self, now: Instant, is_failing: bool, is_down: bool) -> bool {
         if !is_failing && !is_down {
             self.failure = None;

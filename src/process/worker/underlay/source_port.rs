@@ -15,7 +15,7 @@ use crate::sys::udp::Udp;
 /// How long all peers must be down before another port is tried.
 const ROTATE_INTERVAL: Duration = Duration::from_secs(20);
 
-/// The source port of a machine without an endpoint.
+/// The source port of a machine that has no configured endpoint, such as one behind NAT.
 pub(super) struct SourcePort {
     /// The sockets with the configured port.
     configured_sockets: Arc<Udp>,

@@ -2,9 +2,9 @@
 //! changes.
 //!
 //! hushwire replies from the local address at which the peer's datagrams arrive. After the route
-//! moves to another uplink, that source address is unroutable there, but the peer keeps sending to
-//! it. Only a change of the interface counts: a route that has always been asymmetric is normal for
-//! a floating address.
+//! moves to another uplink, that local address is not a valid source on the new uplink, but the
+//! peer keeps sending to the address. Only a change of the interface counts: a route that has
+//! always been asymmetric is normal for a floating address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The longest delay while the connection would only be a standby.
+/// The longest delay between attempts while UDP works, and the connection would only be a standby.
 const MAX_STANDBY_DELAY: Duration = Duration::from_secs(30);
 /// The longest delay while the peer is unreachable without the TCP connection.
 const MAX_NEEDED_DELAY: Duration = Duration::from_secs(2);

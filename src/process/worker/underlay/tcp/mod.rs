@@ -38,7 +38,8 @@ const START_DELAY: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The delay before the next address is dialed too, as for UDP (RFC 8305 section 8).
+/// How long a connection attempt runs before the next address is dialed in parallel. UDP uses the
+/// same delay (RFC 8305 section 8).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// The maximum number of unauthenticated connections per source.
 const MAX_PER_SOURCE: usize = 8;
@@ -147,7 +148,8 @@ struct Dialer {
 }
 
 impl Dialer {
-    /// Keeps a connection open, unless the peer has opened one. Returns when the packet loop stops.
+    /// Keeps a connection to the peer open. Does not dial while the peer's own connection to us is
+    /// open. Returns when the packet loop stops.
     async fn keep_connected(
         mut self,
         mut addresses: watch::Receiver<Vec<SocketAddr>>,
@@ -187,8 +189,8 @@ impl Dialer {
         packets: &Commands,
         mut candidates: Vec<SocketAddr>,
     ) -> bool {
-        // Try the address of the previous connection last, because its port may accept connections
-        // without leading to the peer.
+        // Try the address of the previous connection last, because something other than the peer
+        // may be accepting connections there.
         if let Some(last) =
             candidates.iter().position(|address| Some(*address) == self.last_connected)
         {
