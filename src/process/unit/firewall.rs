@@ -18,8 +18,8 @@ use crate::net::ip::is_single;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::parent::{LastKnownGood, Removed, blocked_while_stopped, declared};
 
-/// How many times to poll for the table of a running hushwire, which reinstalls it if another
-/// process has deleted it.
+/// How many times to poll for the firewall table of a running hushwire. If another process has
+/// deleted the table, that hushwire needs a moment to reinstall it.
 const REPAIR_POLLS: u32 = 50;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -29,7 +29,8 @@ pub(crate) enum Installed {
     ByRunningHushwire,
 }
 
-/// Installs the table of a configuration for all machines, unless a running hushwire manages it.
+/// Installs the firewall table, unless a running hushwire manages it. `config` is the configuration
+/// that all machines share.
 pub(crate) fn install(
     config: &Config,
     last_known_good: &LastKnownGood,
@@ -40,17 +41,17 @@ pub(crate) fn install(
         return Ok(Installed::ByRunningHushwire);
     }
 
-    // Leave out a `strict` that applies to the whole namespace. Only the daemon knows whether
-    // Alertmanager has this namespace to itself, because a drop-in can make hushwire Docker's
-    // network driver.
+    // Leave out a `strict` that applies to the whole namespace. It is only safe if Alertmanager has
+    // this namespace to itself, and only the daemon knows that: a drop-in, which the file does not
+    // show, can make hushwire Docker's network driver.
     let strict = if config.strict == Strict::Namespace { &Strict::Off } else { &config.strict };
     overlay::install_confining(&overlay, strict::confined_now(strict, config))?;
     overlay::remove_legacy(&NetnsTarget::Own)?;
     Ok(Installed::Now)
 }
 
-/// Removes the tables of all interfaces, also in the `netns` of a configuration file. Returns their
-/// names.
+/// Removes the firewall tables of all interfaces, in this namespace and in the `netns` of the
+/// configuration file at `path`. Returns the names of the tables.
 pub(crate) fn remove(path: &Path) -> Result<Vec<String>, overlay::Error> {
     // During an uninstall, the file may be gone. The tables in this namespace must be removed
     // anyway.
@@ -76,8 +77,8 @@ pub(crate) fn block_addresses_in_invalid_file(
     overlay::close_addresses(addresses.chain(Removed::listed(last_known_good)).collect())
 }
 
-/// Returns true if a running hushwire manages the table. Its table is more precise than ours would
-/// be, because it knows which `[[peer]]` is this machine.
+/// Returns true if a running hushwire manages the table. The daemon's table is more precise than
+/// this command's would be, because the daemon knows which `[[peer]]` is this machine.
 fn is_managed(interface: &str) -> bool {
     if !is_running(interface) {
         return false;

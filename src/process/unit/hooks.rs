@@ -36,13 +36,13 @@ pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()>
 
 /// Makes the control sockets of the service visible to `wg`.
 pub(crate) fn link_sockets() -> io::Result<()> {
-    // Work in the root of PID 1. In the unit's sandbox, the runtime directory is a separate mount,
-    // and a hard link cannot cross mounts.
+    // Access the files through the root directory of PID 1. In the unit's sandbox, the runtime
+    // directory is a separate mount, and a hard link cannot cross mounts.
     link_service_sockets(Path::new("/proc/1/root"))
 }
 
-/// Links the service's sockets into the directory of `wg`, and deletes its stale links. `root` is
-/// the root directory of the host.
+/// Hard-links the service's sockets into /run/wireguard, where `wg` looks for them, and deletes the
+/// service's stale links there. `root` is the root directory of the host.
 ///
 /// # Errors
 /// The error of the file system. Only root may do this.

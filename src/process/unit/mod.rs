@@ -103,7 +103,7 @@ impl Unit {
         state.unwrap_or_default().trim().to_owned()
     }
 
-    /// Returns the user who must be able to read the files.
+    /// Returns the service's user, who must be able to read the configuration and key files.
     pub(crate) fn user(&self) -> ServiceUser {
         ServiceUser {
             name: self.name.clone(),
@@ -140,8 +140,9 @@ impl Unit {
     /// Returns true if a key file differs from the copy that the running service has. `pid` is the
     /// service's process id.
     pub(crate) fn has_new_key(&self, pid: u32) -> bool {
-        // Read the credentials through the service's own root. For `systemctl reload`, systemd
-        // creates fresh copies that only the reload command sees.
+        // Read the credentials through /proc/PID/root, to see the copies that the running service
+        // has. For `systemctl reload`, systemd creates fresh copies that only the reload command
+        // sees.
         let unit = format!("{}.service", self.name);
         let systemd_copies = PathBuf::from(format!("/proc/{pid}/root/run/credentials/{unit}"));
         let mut all = [key_copies(&unit), systemd_copies].into_iter();
@@ -177,8 +178,8 @@ impl Unit {
         self.credentials().into_iter().filter(|(_, source)| source.is_absolute()).collect()
     }
 
-    /// Returns the name and the source of each credential. If the unit gives the literal path of a
-    /// plaintext file, the source is that path. Otherwise the source equals the name.
+    /// Returns the name and the source of each systemd credential. If the unit gives the literal
+    /// path of a plaintext file, the source is that path. Otherwise the source equals the name.
     fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
         // As in systemd, the last line for each name wins, and `LoadCredential=` overrides
         // credentials that are set or imported.

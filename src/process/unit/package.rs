@@ -61,8 +61,8 @@ fn warn_of_bad_volumes_from(warn: Warn) {
     }
 }
 
-/// Returns the value of `--config` in the command of a service. A service that cannot be loaded has
-/// none.
+/// Returns the value of `--config` in the command of a service. Returns `None` if the flag is
+/// missing, or the service cannot be loaded.
 pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
     let service = Service::load(unit).ok()?;
     flag::value(&service.command(), "--config").map(PathBuf::from)
@@ -149,8 +149,9 @@ fn docker_networks(obstacles: &mut Vec<String>, warn: Warn) -> io::Result<Vec<St
     Ok(networks)
 }
 
-/// Prepares a downgrade: attaches Debian's Alertmanager, because versions before 0.3 generate no
-/// drop-in for it, and prints the overlay addresses.
+/// Prepares a downgrade, and prints the overlay addresses. If a generated drop-in puts Debian's
+/// Alertmanager on the overlay, attaches that Alertmanager explicitly, because versions before 0.3
+/// do not generate the drop-in.
 pub(crate) fn pre_downgrade(config: &Path, warn: Warn, out: &mut dyn Write) -> io::Result<()> {
     if Path::new(debian::GENERATED).exists() {
         let mode = Mode::Overlay { config, migration: None, adds_timers: false, published: None };

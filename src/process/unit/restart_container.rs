@@ -16,7 +16,8 @@ const FORMAT: &str = r#"{"Name": {{json .Name}}, "State": {"Running": {{json .St
 /// How long to wait for the unit that owns the container to notice the restart, and to replace the
 /// container.
 const OWNER_DELAY: Duration = Duration::from_secs(5);
-/// How many more seconds a unit gets to stop the container. Our guides set a stop timeout of 30 s.
+/// How many seconds to wait, after [`OWNER_DELAY`], for the owning unit to stop the container. Our
+/// guides set a stop timeout of 30 s.
 const MAX_STOP_SECONDS: u32 = 35;
 
 /// Restarts a container whose launcher has no overlay address, and returns the outcome for the
@@ -63,7 +64,7 @@ pub(super) fn without_cluster(engine: &str, id: &str) -> String {
 /// Waits until a unit that owns the container has reacted to the restart.
 fn wait_for_owner() {
     sleep(OWNER_DELAY);
-    // Docker does not name the unit, so wait for any service that is stopping.
+    // Docker does not say which unit owns the container, so wait for any service that is stopping.
     let stopping = ["list-units", "--no-legend", "--type=service", "--state=deactivating"];
     for _ in 0..MAX_STOP_SECONDS {
         if systemctl(&stopping).unwrap_or_default().is_empty() {

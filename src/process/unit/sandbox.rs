@@ -121,8 +121,8 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the
 /// service's user.
 ///
-/// An obstacle makes `check` fail, so access counts as allowed if it cannot be tested. Only root
-/// can test it.
+/// Only root can test another user's access. If the test is not possible, access counts as allowed,
+/// because an obstacle would make `check` fail.
 fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
@@ -138,7 +138,8 @@ fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     ))
 }
 
-/// Returns the file or directory whose mode denies access to a user without capabilities.
+/// Returns the file, or the directory above it, whose mode denies access to `user`. The test
+/// assumes that the user has no capabilities.
 fn denied_ancestor(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
     // Report the topmost denied ancestor, and try the canonical path first. Everything below that

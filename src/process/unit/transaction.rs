@@ -110,7 +110,7 @@ impl<'a> Transaction<'a> {
         let saved = SavedFile::read(path).map_err(failed)?;
         let result = act().map_err(failed);
         // A failed write leaves an existing file unchanged, so there is nothing to undo. For a new
-        // file, it may have created directories, which a rollback must remove.
+        // file, a failed write may have created directories, which a rollback must remove.
         if result.is_ok() || matches!(saved, SavedFile::Absent(_)) {
             self.saved_files.push((path.to_owned(), saved));
         }
@@ -158,7 +158,7 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Undoes all changes. Returns the steps that have failed.
+    /// Undoes all changes. Returns the errors of the steps that have failed.
     pub(crate) fn roll_back(self) -> Vec<io::Error> {
         let mut errors = Vec::new();
         let mut run = |arguments: &[&str]| errors.extend(systemctl(arguments).err());
