@@ -117,7 +117,7 @@ fn confine(socket: Option<&SocketFile>) -> Result<Rights, Error> {
 
 struct Bare {
     name: String,
-    /// A second descriptor, to read the state of the interface.
+    /// A duplicate of the packet loop's TUN descriptor, used to read the state of the interface.
     tun: Tun,
     packets: Handle,
     notices: mpsc::UnboundedReceiver<Notice>,
@@ -128,7 +128,7 @@ struct Bare {
     monitor: AsyncFd<LinkMonitor>,
     rights: Rights,
     clock: Clock,
-    /// The sockets, or `None` while the interface is down.
+    /// The UDP sockets, or `None` while the interface is down.
     udp: Option<Arc<Udp>>,
     is_up: bool,
     port: u16,
@@ -190,8 +190,8 @@ impl Bare {
                         self.follow_interface(&interface).await;
                         interface.here
                     }
-                    // The interface's state is unknown, so assume that it is up. Open sockets do no
-                    // harm if it is down.
+                    // The interface's state is unknown, so assume that it is up. Open UDP sockets
+                    // do no harm if the interface is in fact down.
                     Err(_) => {
                         self.set_link_state(true).await;
                         false
@@ -279,8 +279,8 @@ impl Bare {
             }
         }
         if let Some(port) = port.filter(|port| *port != self.port || self.udp.is_none()) {
-            // While the interface is down, the socket is closed again: this only checks that the
-            // port is free.
+            // If the interface is down, the new sockets are dropped at once, and binding them only
+            // checks that the port is free.
             let udp = Udp::bind(port, fwmark)?;
             if self.is_up {
                 self.use_sockets(Some(udp)).await;
@@ -305,8 +305,9 @@ impl Bare {
             info!(interface = interface.name, mtu, "MTU changed");
             self.mtu = mtu;
         }
-        // Treat an interface in another namespace as always up. We can only poll it there, so we
-        // would notice up to a second late that it has come up, and lose its first packets.
+        // Treat an interface in another namespace as always up. That namespace sends us no
+        // notifications, and polling would notice up to a second late that the interface has come
+        // up. Its first packets would be lost.
         self.set_link_state(interface.up || !interface.here).await;
     }
 

@@ -1,8 +1,8 @@
 //! The socket between parent and worker, and its messages.
 //!
-//! The worker's messages can refer to its `[[peer]]` block, a peer, an MTU, and a container from a
-//! request by Docker. They never contain an address, a prefix or an interface, so a compromised
-//! worker cannot divert other traffic into the tunnel.
+//! The worker's messages can name only this machine's `[[peer]]` block, a peer, an MTU, or the
+//! container in a request from Docker. They never contain an address, a prefix or an interface, so
+//! a compromised worker cannot divert other traffic into the tunnel.
 
 use std::io;
 use std::net::IpAddr;
@@ -40,17 +40,20 @@ pub(super) fn error_text(errors: &impl ToString) -> String {
 pub enum FromWorker {
     /// The public key of a worker that is starting, for [`ToWorker::Successor`].
     PublicKey(PublicKey),
-    /// The worker has read its keys. The value is the index of this machine's `[[peer]]` block, if
-    /// it has one. The parent accepts this message only once, before the worker has a socket.
+    /// The worker has read its keys. The value is the index of this machine's `[[peer]]` block, or
+    /// `None` if the file has no block for this machine. The parent accepts this message only once,
+    /// before the worker has a socket.
     Machine(Option<usize>),
     /// The packet size that fits the smallest path MTU.
     Mtu(u16),
     /// The worker is ready to carry packets. The text says how many peers are up, and the message
     /// is sent again whenever the text changes.
     Ready(String),
-    /// The packet loop is running. Only sent for the watchdog of the service manager.
+    /// The packet loop is running. Sent only if the service manager has a watchdog, which the
+    /// parent then pings.
     Alive,
-    /// An Alertmanager that the parent does not know of has opened a connection to a peer.
+    /// The local Alertmanager has opened a connection to a peer, although the parent has not yet
+    /// seen it listen on the gossip port.
     Dialed,
     /// No peer responds: requests sockets with another source port.
     ChangePort,
@@ -66,7 +69,7 @@ pub enum FromWorker {
     /// A client has requested a reload.
     Reload,
     /// Docker is starting this container, which needs the interface. `None` means that the
-    /// container has stopped.
+    /// container that had the interface has stopped.
     Docker(Option<Endpoint>),
     /// The configuration has errors that only the worker can find, because it reads the keys.
     Refused(String),
@@ -97,8 +100,8 @@ pub enum ToWorker {
     /// socket could not be opened.
     Tcp(usize),
     /// The response to [`FromWorker::Count`]. The `u64` counts datagrams to members outside the
-    /// overlay. When this arrives, the last [`ToWorker::State`] already reflects everything that
-    /// the parent handled before the request.
+    /// overlay. When this message arrives, the last [`ToWorker::State`] already reflects everything
+    /// that the parent handled before the request.
     Counted(Refused, u64),
     /// The local Alertmanager began to listen on the gossip port this long ago, and is now joining
     /// its peers.
@@ -154,7 +157,7 @@ pub struct State {
     pub attached: bool,
     /// Why the interface is not attached, and what to do about it.
     pub detail: String,
-    /// Addresses that the interface cannot have.
+    /// The configured addresses that could not be assigned to the interface.
     pub missing: Vec<IpNet>,
     /// Overlay addresses of peers that are routed through another interface.
     pub misrouted: Vec<IpAddr>,
@@ -234,7 +237,8 @@ impl Link {
 /// Reads the next message and its descriptors. A message longer than [`MAX_MESSAGE_LEN`] bytes is
 /// truncated.
 fn read_message(socket: &OwnedFd) -> io::Result<(Vec<u8>, Vec<OwnedFd>)> {
-    // Ask for the length first, because musl would map and unmap a buffer of the maximum size.
+    // Peek at the length first, to allocate only that much. For a buffer of the maximum size,
+    // musl's allocator would map and unmap memory for every message.
     let (_, length) = rustix::net::recv(socket, &mut [0; 0], RecvFlags::PEEK | RecvFlags::TRUNC)?;
     fd_passing::receive(socket, length.min(MAX_MESSAGE_LEN))
 }

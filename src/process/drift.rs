@@ -12,7 +12,7 @@ use crate::text;
 
 /// A change to the configuration file that the running hushwire has not loaded.
 pub(crate) struct Drift {
-    /// The names of the peers that are still in use but no longer in the file, as one string.
+    /// The names of the peers that the daemon still uses but the file no longer has, as one string.
     pub(crate) revoked: String,
 }
 
@@ -20,12 +20,13 @@ impl Drift {
     /// Compares the file with the configuration in use. A change of comments alone does not count.
     pub(crate) fn detect(status: &Status, state_directory: Option<&Path>) -> Option<Self> {
         let running = status.configuration.as_ref()?;
-        // Skip a path such as `/dev/stdin`, which means a different file here than in the daemon.
+        // Skip a path such as `/dev/stdin`, which refers to a different file in this process than
+        // in the daemon.
         if ["/dev", "/proc"].iter().any(|directory| running.path.starts_with(directory)) {
             return None;
         }
 
-        // `doctor` and `check` report a file that cannot be read or parsed.
+        // Ignore errors: `doctor` and `check` report an unreadable or invalid file separately.
         let text = config::read(&running.path).ok()?;
         let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
         let is_same_text = config::hash(&text) == running.hash

@@ -63,7 +63,7 @@ pub enum Error {
     /// Privileges cannot be dropped.
     #[error(transparent)]
     Sandbox(SandboxError),
-    /// The descriptor in this environment variable is not of the right kind.
+    /// The descriptor that this environment variable names is not the expected TUN or socket.
     #[error("{0}: {1}")]
     Adopt(&'static str, io::Error),
     /// The system refused a basic resource, such as a thread.

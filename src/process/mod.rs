@@ -48,7 +48,8 @@ pub(crate) use worker::run_in as run_worker_in;
 use crate::sys::log;
 use crate::tunnel::{Device, Gossip};
 
-/// Holds a directory of key files for each unit, if systemd has no `LoadCredential=`.
+/// The directory for copies of the key files, with one subdirectory per unit. Used only if systemd
+/// is too old for `LoadCredential=`.
 const KEY_COPIES: &str = "/run/hushwire-keys";
 /// How long to wait for a killed previous hushwire to release its socket and port.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);

@@ -13,7 +13,8 @@ use tracing::warn;
 
 use crate::sys::{discard_input, readable};
 
-/// The minimum time between two wakeups. A router or a container host has changes all the time.
+/// The minimum time between two wakeups. It limits the load on a router or a container host, where
+/// notifications arrive all the time.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) struct Notifications {
@@ -36,7 +37,7 @@ impl Notifications {
         self.source.as_ref().map(AsFd::as_fd)
     }
 
-    /// Waits for a new notification, and leaves it for [`Self::drain`]. Cancel safe.
+    /// Waits for a new notification, but does not consume it: [`Self::drain`] does. Cancel safe.
     pub(super) async fn wait(&mut self) {
         if Instant::now() < self.next_wakeup {
             sleep_until(self.next_wakeup).await;

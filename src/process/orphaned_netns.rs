@@ -18,8 +18,8 @@ use crate::sys::netlink::{Link, LinkMonitor};
 use crate::sys::readable;
 
 /// The delay between losing the last interface and exiting. Docker needs half a second to restart
-/// the container whose namespace we share. It tries only once to restart hushwire's container, and
-/// that attempt fails if the other container is not running yet.
+/// the container whose namespace we share. Docker tries only once to restart hushwire's container
+/// after our exit, and that attempt fails if the other container is not running yet.
 const EXIT_DELAY: Duration = Duration::from_secs(2);
 
 /// Watches the underlay interfaces of this network namespace.
@@ -40,8 +40,8 @@ struct LostInterface {
 impl NetnsWatcher {
     /// Subscribes to notifications. Must run inside a tokio runtime.
     pub(super) fn watch(deployment: &Deployment) -> Self {
-        // Under `hushwire run`, the tunnel is in Alertmanager's own container, and cannot outlive
-        // it.
+        // Under `hushwire run`, the tunnel is in Alertmanager's own container and exits with that
+        // container, so there is nothing to watch.
         if deployment.is_run() {
             return Self { monitor: None, interfaces: BTreeMap::new(), lost: None };
         }

@@ -44,7 +44,8 @@ impl Timer {
     pub(super) async fn sleep_until(&self, time: Instant) {
         let delay = time.saturating_duration_since(Instant::now());
         if delay.is_zero() {
-            // Unlike a plain return, this lets the runtime poll for other events.
+            // The time has passed. Still await tokio's timer, which unlike a plain return lets the
+            // runtime poll for other events.
             return tokio::time::sleep_until(time).await;
         }
         self.set(delay, Duration::ZERO);

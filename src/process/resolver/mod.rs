@@ -2,9 +2,10 @@
 //! machine.
 //!
 //! The C library's resolver supports several name servers, mDNS and the other sources of
-//! nsswitch.conf(5). The packaged binary is statically linked, and supports none of these. A name
-//! server can also respond late, never, or with a malicious datagram. So each lookup runs in its
-//! own process, which has no keys and no capabilities: see [`sandbox`].
+//! nsswitch.conf(5). The packaged binary is statically linked, so it cannot use the machine's C
+//! library, and supports none of these itself. A name server can also respond late, never, or with
+//! a malicious datagram. So each lookup runs in its own process, which has no keys and no
+//! capabilities: see [`sandbox`].
 
 pub mod dns;
 pub(crate) mod sandbox;
@@ -27,8 +28,7 @@ pub const MAX_OUTPUT_LEN: u64 = 16 << 10;
 // The public name that this constant had in version 0.3.
 #[doc(hidden)]
 pub use self::MAX_OUTPUT_LEN as MOST;
-/// The exit status of `getent` for a name without an address. It is the same if no name server
-/// responds.
+/// The exit status of `getent` if a name has no address, or if no name server responds.
 const NOT_FOUND: i32 = 2;
 
 /// A process that resolves one host name. Dropping this kills it, without waiting for its exit.
@@ -101,7 +101,7 @@ fn address(text: &str, port: u16) -> Option<SocketAddr> {
 /// Prints the addresses of a name to standard output, using `getent` or else this binary's own C
 /// library.
 ///
-/// Returns false if there are none.
+/// Returns false if the name has no address.
 pub fn print(name: &str, out: &mut dyn io::Write) -> io::Result<bool> {
     let mut getent = Command::new("getent");
     getent.args(["ahosts", name]).stderr(Stdio::null());

@@ -1,5 +1,5 @@
-//! The sandbox of a lookup. Its input comes from the network, so it has no privileges and cannot
-//! reach a key.
+//! The sandbox of a lookup. A lookup's input comes from the network, so its process has no
+//! privileges and cannot reach a key.
 
 use std::path::PathBuf;
 

@@ -31,7 +31,8 @@ pub(crate) fn run_as(command: &mut Command, user: Option<&User>, deployment: &De
 struct Grant {
     ids: Ids,
     home: OsString,
-    /// The capabilities that the command keeps, if this process has them. Only uid 0 can keep any.
+    /// The capabilities that the command keeps, if this process has them. Empty unless the command
+    /// runs as uid 0.
     capabilities: CapabilitySet,
 }
 
@@ -68,7 +69,7 @@ fn ids_in_container(user: &User, root: &User) -> Ids {
     groups.sort_unstable();
     groups.dedup();
 
-    // The kernel refuses the whole list if one group is unmapped. The file is missing only if the
+    // The kernel refuses the whole list if one group is unmapped. `gid_map` is missing only if the
     // kernel has no user namespaces.
     if let Ok(map) = fs::read_to_string("/proc/self/gid_map") {
         groups.retain(|gid| is_mapped(*gid, &map));

@@ -39,10 +39,10 @@ const RARE_SIGNALS: [Signal; 5] =
     [Signal::ABORT, Signal::ALARM, Signal::CONT, Signal::POWER, Signal::WINCH];
 
 /// How long the tunnel keeps running after Alertmanager's exit, to notice the exit and send the
-/// leave message. This is needed even after a clean exit: Alertmanager's own message cannot reach
-/// the members that are outside the overlay.
+/// leave message. The tunnel's leave message is needed even after a clean exit: Alertmanager's own
+/// message cannot reach the members that are outside the overlay.
 const LEAVE_TIME: Duration = Duration::from_secs(1);
-/// How long the tunnel may take to stop. The other children then get the same time.
+/// How long the tunnel may take to stop. The same timeout then applies to the other children.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an Alertmanager may take to save its state during a shutdown, after its wrapper script
 /// has exited.
@@ -121,11 +121,11 @@ impl Supervisor {
         member_status
     }
 
-    /// Stops the processes that the command has left behind.
+    /// Stops the processes that remain in the launcher's process group after its exit.
     ///
-    /// A wrapper script without `exec` dies of SIGTERM, while its Alertmanager keeps running. That
-    /// Alertmanager needs time to save its state, and the container stops as soon as this process
-    /// exits.
+    /// A wrapper script without `exec` dies of SIGTERM, while its Alertmanager keeps running. Wait
+    /// for that Alertmanager to save its state, because the container stops as soon as the
+    /// supervisor exits.
     fn stop_rest_of_group(&mut self) {
         // This call fails if the group is empty, as it usually is.
         let _ = kill_process_group(self.member, Signal::TERM);
@@ -163,10 +163,10 @@ impl Supervisor {
         }
     }
 
-    /// Sends SIGTERM to the background processes that a start script has launched before its
-    /// `exec`. The script cannot stop them, because `exec` has discarded its trap. Without this,
-    /// they would be killed with the container, and socat, for example, would leave its socket file
-    /// behind.
+    /// Sends SIGTERM to the background processes that a start script launched before it ran
+    /// `exec hushwire run`. The script cannot stop them, because `exec` has discarded its trap.
+    /// Without the SIGTERM, they would be killed with the container, and socat, for example, would
+    /// leave its socket file behind.
     ///
     /// This never signals our own process group, which may include the caller.
     fn stop_other_children(&self) {

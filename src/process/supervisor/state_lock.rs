@@ -22,8 +22,8 @@ pub(super) struct StateLock {
 impl StateLock {
     /// Creates the lock file, and the state directory with a mode that lets the launcher read it.
     ///
-    /// In an image without `/var`, the tunnel would otherwise create `/var` for its control socket,
-    /// with a mode that lets only root enter it.
+    /// Create the directory before the tunnel starts. In an image without `/var`, the tunnel would
+    /// create `/var` for its control socket, with a mode that lets only root enter.
     pub(super) fn open(path: &Path) -> Self {
         let directory = path.parent().unwrap_or(path);
         let mut options = File::options();
@@ -42,10 +42,12 @@ impl StateLock {
         Self { file: opened.ok(), has_warned: false }
     }
 
-    /// Tries to take the lock until this process exits. Returns true if another process holds it.
+    /// Returns true if another process holds the lock. Otherwise takes the lock, and holds it until
+    /// this process exits.
     pub(super) fn is_held_elsewhere(&mut self) -> bool {
         let Some(file) = &self.file else { return false };
-        // A file system without locks must not keep the tunnel down.
+        // Only `EAGAIN` counts as held. Other errors, as on a file system without locks, must not
+        // keep the tunnel down.
         let is_held = flock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN);
         if is_held && !self.has_warned {
             self.has_warned = true;

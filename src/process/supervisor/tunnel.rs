@@ -9,8 +9,8 @@ use rustix::process::Pid;
 use super::state_lock::StateLock;
 use crate::alertmanager::launch::log::warn;
 
-/// The delay before the first restart. Alertmanager may mark a member as failed after 4 s of
-/// silence.
+/// The delay before the first restart. It is short, because Alertmanager may mark a member as
+/// failed after 4 s of silence.
 const MIN_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 /// How long the tunnel must run to reset the backoff.
