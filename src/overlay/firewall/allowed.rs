@@ -45,10 +45,10 @@ type IcmpTypes = [(i32, RangeInclusive<u8>)];
 const ECHO_REQUESTS: &IcmpTypes = &[(ICMP, 8..=8), (ICMP6, 128..=128)];
 const ECHO_REPLIES: &IcmpTypes = &[(ICMP, 0..=0), (ICMP6, 129..=129)];
 /// Destination unreachable, packet too big, time exceeded and parameter problem.
-const ERRORS: &IcmpTypes = &[(ICMP, 3..=3), (ICMP, 11..=12), (ICMP6, 1..=4)];
+const ICMP_ERRORS: &IcmpTypes = &[(ICMP, 3..=3), (ICMP, 11..=12), (ICMP6, 1..=4)];
 
 /// `Rule::All`, spelled out for each protocol, so that rules for replies can be derived from it.
-const EVERYTHING: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
+const ALL_TRAFFIC: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
 
 /// How the table recognises the reply to a UDP request. Gossip does not depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,7 +173,7 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
             }
             Rule::Icmp => allow_icmp(table, ECHO_REQUESTS),
             Rule::Tcp(ports) => {
-                table.rule(&[is(L4PROTO, &[TCP as u8]), is_in(DPORT, ports)], ACCEPT);
+                table.rule(&[is(L4PROTO, &[TCP as u8]), is_port_in(DPORT, ports)], ACCEPT);
                 allow_tcp_replies(table, ports);
             }
             Rule::Udp(ports) => allow_udp(table, ports, &overlay.gossip_ports),
@@ -188,12 +188,12 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
             Rule::All | Rule::Tcp(_) => {}
         }
     }
-    allow_errors(table);
+    allow_errors_and_fragments(table);
 }
 
 /// Accepts replies to the traffic that these rules allow, and drops all other packets.
 fn allow_replies(table: &mut Table, rules: Option<&[Rule]>) {
-    let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&EVERYTHING);
+    let rules = rules.filter(|rules| !rules.contains(&Rule::All)).unwrap_or(&ALL_TRAFFIC);
     for rule in rules {
         match rule {
             Rule::All => {}
@@ -203,12 +203,12 @@ fn allow_replies(table: &mut Table, rules: Option<&[Rule]>) {
         }
     }
 
-    allow_errors(table);
+    allow_errors_and_fragments(table);
     table.rule(&[], DROP);
 }
 
 fn allow_tcp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
-    let is_reply = [is(L4PROTO, &[TCP as u8]), is_in(SPORT, ports), is_not_initial_syn()];
+    let is_reply = [is(L4PROTO, &[TCP as u8]), is_port_in(SPORT, ports), is_not_initial_syn()];
     table.rule(&is_reply, ACCEPT);
 }
 
@@ -216,19 +216,19 @@ fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16
     let udp = is(L4PROTO, &[UDP as u8]);
     // Gossip has the same port at both ends, so its replies need no tracking.
     for port in gossip_ports.iter().filter(|port| ports.contains(port)) {
-        let both = [port.to_be_bytes(); 2].concat();
-        table.rule(&[udp.clone(), is(PORTS, &both)], ACCEPT);
+        let port_pair = [port.to_be_bytes(); 2].concat();
+        table.rule(&[udp.clone(), is(PORTS, &port_pair)], ACCEPT);
     }
-    table.rule(&[udp, is_in(DPORT, ports)], jump("ask"));
+    table.rule(&[udp, is_port_in(DPORT, ports)], jump("ask"));
 }
 
 fn allow_udp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
-    table.rule(&[is(L4PROTO, &[UDP as u8]), is_in(SPORT, ports)], jump("answer"));
+    table.rule(&[is(L4PROTO, &[UDP as u8]), is_port_in(SPORT, ports)], jump("answer"));
 }
 
 /// Accepts ICMP errors, which path MTU discovery always needs.
-fn allow_errors(table: &mut Table) {
-    allow_icmp(table, ERRORS);
+fn allow_errors_and_fragments(table: &mut Table) {
+    allow_icmp(table, ICMP_ERRORS);
     // Accept all IPv6 fragments after the first. They have no ports to check, and cannot be
     // reassembled unless the first fragment passes the rules.
     table.rule(&[is_later_fragment()], ACCEPT);
@@ -241,6 +241,6 @@ fn allow_icmp(table: &mut Table, types: &IcmpTypes) {
     }
 }
 
-fn is_in(field: Field, ports: &RangeInclusive<u16>) -> Vec<u8> {
+fn is_port_in(field: Field, ports: &RangeInclusive<u16>) -> Vec<u8> {
     is_between(field, &ports.start().to_be_bytes(), &ports.end().to_be_bytes())
 }

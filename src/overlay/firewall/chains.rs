@@ -82,19 +82,19 @@ impl Features {
 pub(super) fn table(
     name: &str,
     overlay: &Overlay,
-    present: &[IpNet],
-    confined: Option<&Confined>,
+    interface_addresses: &[IpNet],
+    strict_rules: Option<&Confined>,
     features: Features,
 ) -> Table {
     let builder = Builder {
         overlay,
-        present,
+        interface_addresses,
         features,
         group: group(&overlay.interface).to_ne_bytes(),
-        ours: own_addresses(overlay),
-        closed: closed_networks(overlay, present),
+        own_addresses: own_addresses(overlay),
+        closed_networks: closed_networks(overlay, interface_addresses),
     };
-    let Builder { group, ours, closed, .. } = &builder;
+    let Builder { group, own_addresses, closed_networks, .. } = &builder;
     let Features { can_reject, udp_replies, .. } = features;
 
     let mut table = Table::new(name);
@@ -102,14 +102,15 @@ pub(super) fn table(
     table.counter(REFUSED_OUT);
 
     if let Some(&port) = overlay.gossip_ports.first() {
-        let egress = Egress { port, group, ours, closed, confined, can_reject };
+        let egress =
+            Egress { port, group, own_addresses, closed_networks, strict_rules, can_reject };
         let has_sets = udp_replies == UdpReplies::Set;
         egress.add_chains(&mut table);
         fast_start::add_chains(&mut table, &egress, has_sets);
     }
     probe::add_chain(
         &mut table,
-        closed.iter().filter(|network| is_single(network)).map(IpNet::addr),
+        closed_networks.iter().filter(|network| is_single(network)).map(IpNet::addr),
     );
 
     builder.add_other_interface_chains(&mut table);
@@ -122,27 +123,27 @@ pub(super) fn table(
 }
 
 /// Returns the addresses and subnets that may be reached only through the interface.
-fn closed_networks(overlay: &Overlay, present: &[IpNet]) -> BTreeSet<IpNet> {
-    let mut closed = overlay.closed.clone();
-    closed.extend(present.iter().chain(&overlay.addresses).map(host_prefix));
+fn closed_networks(overlay: &Overlay, interface_addresses: &[IpNet]) -> BTreeSet<IpNet> {
+    let mut closed_networks = overlay.closed.clone();
+    closed_networks.extend(interface_addresses.iter().chain(&overlay.addresses).map(host_prefix));
 
     // An overlay without addresses is installed before the machine's network is up. Block only the
     // peers' single addresses then, because a routed subnet may turn out to be local.
     let is_up = !overlay.addresses.is_empty();
-    closed.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
-    closed
+    closed_networks.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
+    closed_networks
 }
 
 /// The inputs that several chains share.
 struct Builder<'a> {
     overlay: &'a Overlay,
     /// The addresses that the interface has now, including former ones.
-    present: &'a [IpNet],
+    interface_addresses: &'a [IpNet],
     features: Features,
     /// The interface's group, in the byte order in which a rule compares it.
     group: [u8; 4],
-    ours: Vec<IpNet>,
-    closed: BTreeSet<IpNet>,
+    own_addresses: Vec<IpNet>,
+    closed_networks: BTreeSet<IpNet>,
 }
 
 impl Builder<'_> {
@@ -151,14 +152,14 @@ impl Builder<'_> {
     /// They drop instead of rejecting, because an ICMP error would quote the packet, perhaps
     /// unencrypted.
     fn add_other_interface_chains(&self, table: &mut Table) {
-        let Self { overlay, present, ours, closed, .. } = self;
+        let Self { overlay, interface_addresses, own_addresses, closed_networks, .. } = self;
         let has_fib = self.features.has_fib;
         let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
 
         // `beside`: accepts a packet whose destination is outside the overlay. A packet for the
         // overlay returns to the calling chain for further checks.
         table.chain("beside", None);
-        table.rules_to(closed.iter().copied(), RETURN);
+        table.rules_to(closed_networks.iter().copied(), RETURN);
         table.rule(&[], ACCEPT);
 
         // `clear`: drops gossip that would travel in plaintext ("in the clear").
@@ -184,7 +185,7 @@ impl Builder<'_> {
         }
         // Also pass packets from a subnet behind this machine to a peer. The chain `forward` checks
         // later that they are replies.
-        table.rules_for(SADDR, self.behind(), jump("onward"));
+        table.rules_for(SADDR, self.subnets_behind(), jump("onward"));
         table.rule(&[], DROP);
 
         // `own`: drops a packet from our overlay address, unless it is not gossip and the outgoing
@@ -206,16 +207,20 @@ impl Builder<'_> {
         // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in
         // the tunnel.
         table.chain("exit", None);
-        table.rules_for(SADDR, present.iter().map(host_prefix).chain(ours.clone()), jump("own"));
+        table.rules_for(
+            SADDR,
+            interface_addresses.iter().map(host_prefix).chain(own_addresses.clone()),
+            jump("own"),
+        );
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
-        let subnets = closed.iter().filter(|network| !is_single(network));
+        let subnets = closed_networks.iter().filter(|network| !is_single(network));
         table.rules_for(SADDR, subnets.copied(), jump("home"));
         table.rule(&[], DROP);
     }
 
     fn add_incoming_hooks(&self, table: &mut Table) {
-        let Self { group, ours, .. } = self;
+        let Self { group, own_addresses, .. } = self;
 
         // `arrive`: the prerouting hook. Sends packets from other interfaces to `enter`.
         table.chain("arrive", Some(libc::NF_INET_PRE_ROUTING));
@@ -229,17 +234,17 @@ impl Builder<'_> {
         table.rule(&[is_not(IIFGROUP, group)], ACCEPT);
         // Peers may reach the overlay addresses and the subnets behind the machine, but none of its
         // other addresses.
-        table.rules_to(ours.iter().copied().chain(self.behind()), jump("gossip"));
+        table.rules_to(own_addresses.iter().copied().chain(self.subnets_behind()), jump("gossip"));
         table.rule(&[counter(REFUSED_IN)], DROP);
     }
 
     fn add_forward_hook(&self, table: &mut Table) {
-        let Self { overlay, group, ours, .. } = self;
+        let Self { overlay, group, own_addresses, .. } = self;
 
         // `inward`: forwards from the tunnel only to the subnets behind this machine.
         table.chain("inward", None);
-        table.rules_to(self.behind(), jump("gossip"));
-        table.rules_to(self.behind(), DROP);
+        table.rules_to(self.subnets_behind(), jump("gossip"));
+        table.rules_to(self.subnets_behind(), DROP);
         // If Docker publishes the gossip port, it also forwards connections to our overlay address.
         // Reset those, because a silent drop would be misdiagnosed as a host firewall.
         if self.features.can_reject {
@@ -252,8 +257,8 @@ impl Builder<'_> {
         // `outward`: forwards into the tunnel only from the subnets behind this machine.
         table.chain("outward", None);
         // Keep neighbours from spoofing this machine's overlay addresses.
-        table.rules_for(SADDR, ours.iter().copied(), DROP);
-        table.rules_for(SADDR, self.behind(), jump("gossip"));
+        table.rules_for(SADDR, own_addresses.iter().copied(), DROP);
+        table.rules_for(SADDR, self.subnets_behind(), jump("gossip"));
         table.rule(&[], DROP);
 
         // `forward`: the forward hook. Sends packets from the tunnel to `inward`, and packets into
@@ -280,7 +285,7 @@ impl Builder<'_> {
     }
 
     /// Returns the subnets behind this machine.
-    fn behind(&self) -> impl Iterator<Item = IpNet> {
+    fn subnets_behind(&self) -> impl Iterator<Item = IpNet> {
         self.overlay.behind.iter().copied()
     }
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
-use super::STRAY;
+use super::STRAY_COUNTER;
 use super::nftables::{
     ACCEPT, DPORT, DROP, Field, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table,
     counter, goto, is, jump,
@@ -29,29 +29,29 @@ pub(crate) struct Egress<'a> {
     /// The interface's group, in the byte order in which a rule compares it.
     pub(crate) group: &'a [u8],
     /// This machine's overlay addresses.
-    pub(crate) ours: &'a [IpNet],
+    pub(crate) own_addresses: &'a [IpNet],
     /// The addresses and subnets that may be reached only through the interface.
-    pub(crate) closed: &'a BTreeSet<IpNet>,
-    pub(crate) confined: Option<&'a Confined>,
+    pub(crate) closed_networks: &'a BTreeSet<IpNet>,
+    pub(crate) strict_rules: Option<&'a Confined>,
     /// False if the kernel has no `reject` expression. The packets are then dropped.
     pub(crate) can_reject: bool,
 }
 
 impl Egress<'_> {
     pub(crate) fn add_chains(&self, table: &mut Table) {
-        table.counter(STRAY);
+        table.counter(STRAY_COUNTER);
         // `stray`: counts and drops a gossip datagram for a member outside the overlay.
         table.chain("stray", None);
-        table.rule(&[self.has_gossip_port(UDP, SPORT), counter(STRAY)], DROP);
+        table.rule(&[self.has_gossip_port(UDP, SPORT), counter(STRAY_COUNTER)], DROP);
 
         // `outside`: sends a packet to `stray` if it goes from our overlay address to an address
         // outside the overlay.
         table.chain("outside", None);
-        table.rules_to(self.closed.iter().copied(), RETURN);
-        table.rules_for(SADDR, self.ours.iter().copied(), jump("stray"));
+        table.rules_to(self.closed_networks.iter().copied(), RETURN);
+        table.rules_for(SADDR, self.own_addresses.iter().copied(), jump("stray"));
 
-        if let Some(confined) = self.confined {
-            confined.add_chains(table, self.port, self.closed, self.can_reject);
+        if let Some(strict_rules) = self.strict_rules {
+            strict_rules.add_chains(table, self.port, self.closed_networks, self.can_reject);
         }
 
         // `send`: the output hook. Accepts packets for the tunnel and for loopback. Other packets
@@ -62,8 +62,8 @@ impl Egress<'_> {
         for (protocol, field) in [(TCP, DPORT), (TCP, SPORT), (UDP, DPORT), (UDP, SPORT)] {
             table.rule(&[self.has_gossip_port(protocol, field)], jump("outside"));
         }
-        if self.confined.is_some() {
-            table.rule(&[], goto(strict::OUTGOING));
+        if self.strict_rules.is_some() {
+            table.rule(&[], goto(strict::OUTGOING_CHAIN));
         }
     }
 

@@ -99,7 +99,7 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     // recovers by retransmission once the interface is back. Any other connection has a source
     // address that the peer will never accept.
     table.chain("no_tunnel", None);
-    table.rules_for(SADDR, egress.ours.iter().copied(), ACCEPT);
+    table.rules_for(SADDR, egress.own_addresses.iter().copied(), ACCEPT);
     if egress.can_reject {
         table.reset(&tcp);
     }
@@ -117,16 +117,16 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     // the interface, and to `no_tunnel` otherwise.
     table.chain("connect", None);
     table.rule(&[is(OIFGROUP, egress.group)], goto("unserved"));
-    table.rules_to(egress.closed.iter().copied(), goto("no_tunnel"));
+    table.rules_to(egress.closed_networks.iter().copied(), goto("no_tunnel"));
 
     let port = is(DPORT, &egress.port.to_be_bytes());
     // `dial`: a second output hook, for connections to a gossip port and for the signals.
     table.base_chain("dial", libc::NF_INET_LOCAL_OUT, PRIORITY);
     table.rule(&[tcp, port.clone(), is_not(OIF, LOOPBACK)], goto("connect"));
 
-    let ours: Vec<_> = egress.ours.iter().map(|own| encode(own.addr())).collect();
-    if !ours.is_empty() {
-        let is_ours = table.transport_has_any(UDP_HEADER_LEN + MARK_LEN, &ours);
-        table.rule(&[is(OIF, LOOPBACK), udp, port, is_ours], jump("signal"));
+    let own_addresses: Vec<_> = egress.own_addresses.iter().map(|own| encode(own.addr())).collect();
+    if !own_addresses.is_empty() {
+        let names_own_address = table.transport_has_any(UDP_HEADER_LEN + MARK_LEN, &own_addresses);
+        table.rule(&[is(OIF, LOOPBACK), udp, port, names_own_address], jump("signal"));
     }
 }

@@ -55,15 +55,15 @@ const REFUSED_IN: &str = "refused_in";
 const REFUSED_OUT: &str = "refused_out";
 
 /// The counter of gossip packets that are blocked because a member is outside the overlay.
-const STRAY: &str = "stray";
+const STRAY_COUNTER: &str = "stray";
 
 /// The table of one interface, in one network namespace.
 #[derive(Clone, Debug)]
 pub struct Firewall {
     table: String,
-    confined: Option<Confined>,
+    strict_rules: Option<Confined>,
     /// The kernel's listing of the table after the last installation.
-    installed: Option<Vec<Vec<u8>>>,
+    installed_listing: Option<Vec<Vec<u8>>>,
     /// The last nftables generation in which the table was intact and no stale table existed.
     generation: Option<u32>,
 }
@@ -71,14 +71,19 @@ pub struct Firewall {
 impl Firewall {
     /// Returns a firewall that is not installed, and therefore not intact.
     pub fn new(interface: &str) -> Self {
-        Self { table: table_name(interface), confined: None, installed: None, generation: None }
+        Self {
+            table: table_name(interface),
+            strict_rules: None,
+            installed_listing: None,
+            generation: None,
+        }
     }
 
     /// Installs the table unless it is intact, and deletes stale ones. Returns true if another
     /// program had changed the table.
     ///
-    /// `present` returns the interface's current addresses. A former overlay address stays
-    /// protected for as long as the interface has it.
+    /// `interface_addresses` returns the interface's current addresses. A former overlay address
+    /// stays protected for as long as the interface has it.
     ///
     /// # Errors
     /// The kernel's error.
@@ -86,15 +91,15 @@ impl Firewall {
         &mut self,
         kernel: &Netlink,
         overlay: &Overlay,
-        present: impl FnOnce() -> Vec<IpNet>,
+        interface_addresses: impl FnOnce() -> Vec<IpNet>,
     ) -> io::Result<bool> {
         // Every change to any table starts a new generation.
         let generation = nftables::generation(kernel)?;
-        if self.installed.is_some() && self.generation == Some(generation) {
+        if self.installed_listing.is_some() && self.generation == Some(generation) {
             return Ok(false);
         }
 
-        let was_installed = self.installed.is_some();
+        let was_installed = self.installed_listing.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
             // Other programs are changing their tables continuously. The next call retries.
             Err(error) if was_installed && error.kind() == io::ErrorKind::Interrupted => {
@@ -102,16 +107,16 @@ impl Firewall {
                 return Ok(false);
             }
             // A listing error counts as "not intact", because listing a deleted table fails.
-            listing => was_installed && listing.ok() == self.installed,
+            listing => was_installed && listing.ok() == self.installed_listing,
         };
 
         self.generation = Some(generation);
         if !is_intact {
             let name = self.table.clone();
-            let present = present();
-            let confined = self.confined.clone();
+            let interface_addresses = interface_addresses();
+            let strict_rules = self.strict_rules.clone();
             self.install(kernel, |features| {
-                table(&name, overlay, &present, confined.as_ref(), features)
+                table(&name, overlay, &interface_addresses, strict_rules.as_ref(), features)
             })?;
         }
 
@@ -126,21 +131,21 @@ impl Firewall {
     /// Returns true if the table was intact after the last correction, and its rules are still the
     /// declared ones.
     pub(super) fn is_settled(&self) -> bool {
-        self.installed.is_some() && self.generation.is_some()
+        self.installed_listing.is_some() && self.generation.is_some()
     }
 
     fn install(&mut self, kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Result<()> {
-        self.installed = None;
+        self.installed_listing = None;
         for _ in 0..MAX_INSTALL_ATTEMPTS {
-            let before = nftables::generation(kernel)?;
+            let generation_before = nftables::generation(kernel)?;
             install_best(kernel, &table)?;
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
 
             // Keep the listing as the reference only if ours was the sole transaction. Otherwise it
             // may already include another program's change.
-            if generation == before.wrapping_add(1) {
-                self.installed = Some(listing?);
+            if generation == generation_before.wrapping_add(1) {
+                self.installed_listing = Some(listing?);
                 self.generation = Some(generation);
                 break;
             }
@@ -149,21 +154,21 @@ impl Firewall {
     }
 
     /// Sets the rules of `strict`.
-    pub(super) fn confine(&mut self, confined: Option<Confined>) {
-        if self.confined != confined {
-            self.confined = confined;
+    pub(super) fn confine(&mut self, strict_rules: Option<Confined>) {
+        if self.strict_rules != strict_rules {
+            self.strict_rules = strict_rules;
             self.invalidate();
         }
     }
 
     /// Returns how many packets were addressed to members outside the overlay.
     pub(super) fn strays(&self, kernel: &Netlink) -> io::Result<u64> {
-        nftables::packets(kernel, &self.table, STRAY)
+        nftables::packets(kernel, &self.table, STRAY_COUNTER)
     }
 
     /// Forces the next correction to reinstall the table.
     pub fn invalidate(&mut self) {
-        self.installed = None;
+        self.installed_listing = None;
     }
 
     /// Returns how many packets were refused since the table was created.

@@ -274,13 +274,13 @@ impl Table {
         let add = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name, &number(0)]);
         let delete = nft_message(libc::NFT_MSG_DELTABLE, 0, &[name]);
         let flush = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
-        let refilled = [&add[..], &flush, &self.messages].concat();
+        let refill_batch = [&add[..], &flush, &self.messages].concat();
 
         // Prefer refilling the table, which keeps its counters. That fails if another program has
         // changed a chain's hook, so fall back to deleting and recreating the table.
-        let plain = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
-        let recreated = [&plain[..], &delete, &add, &self.messages].concat();
-        commit(kernel, &refilled).or_else(|_| commit(kernel, &recreated))
+        let ensure_exists = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
+        let recreate_batch = [&ensure_exists[..], &delete, &add, &self.messages].concat();
+        commit(kernel, &refill_batch).or_else(|_| commit(kernel, &recreate_batch))
     }
 
     /// Returns an identifier for a set, which only has to be unique within the transaction.

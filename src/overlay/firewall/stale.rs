@@ -18,7 +18,7 @@ use crate::sys::netlink::{Netlink, octets};
 /// # Errors
 /// The tables cannot be listed.
 pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
-    let mut is_done = true;
+    let mut all_deleted = true;
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
         let is_stale = is_old(table) || blocks_overlay(kernel, table, overlay)?;
@@ -26,10 +26,10 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
             // Deleting can fail for a moment: an `nft` process that restores a table of version 0.2
             // owns that table until it exits.
-            is_done &= nftables::delete(kernel, table).is_ok();
+            all_deleted &= nftables::delete(kernel, table).is_ok();
         }
     }
-    Ok(is_done)
+    Ok(all_deleted)
 }
 
 /// Returns true if a table blocks overlay addresses for an interface that is not in this namespace.
@@ -48,8 +48,8 @@ fn blocks_overlay(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Resul
         return Ok(false);
     }
 
-    let others = interface::all(&Netlink::route()?);
-    Ok(!others.iter().any(|(link, _)| is_hushwires(&name, link.group)))
+    let interfaces = interface::all(&Netlink::route()?);
+    Ok(!interfaces.iter().any(|(link, _)| is_hushwires(&name, link.group)))
 }
 
 /// Returns true if the kernel's listing of a rule or set contains one of these IPv4 or IPv6

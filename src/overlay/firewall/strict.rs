@@ -30,7 +30,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
-use super::STRAY;
+use super::STRAY_COUNTER;
 use super::nftables::{
     self, ACCEPT, CONTINUE, DPORT, DROP, Field, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIFGROUP, SKUID,
     SPORT, Table, Verdict, counter, goto, has_any_bit, is, is_not, jump, tcp_data_starts_with,
@@ -38,15 +38,15 @@ use super::nftables::{
 use crate::sys::netlink::Netlink;
 
 /// The chain for outgoing packets. It has rules only while `strict` is on.
-pub(super) const OUTGOING: &str = "strict_out";
-const SPARED: &str = "spared";
+pub(super) const OUTGOING_CHAIN: &str = "strict_out";
+const SPARED_CHAIN: &str = "spared";
 
 /// The first bytes of a memberlist message: its type, then a MessagePack map with its first key.
 ///
 /// The first signature is a compressed message, which Alertmanager always sends. The second is an
 /// uncompressed update, which it also accepts. Neither is valid UTF-8, so no text can match. A
 /// cluster label does not hide the signature, because it travels in an earlier segment.
-const MEMBERLIST: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
+const MEMBERLIST_SIGNATURES: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
 /// The first bytes of a TLS server's handshake.
 const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
 
@@ -82,12 +82,12 @@ pub(crate) struct Confined {
 }
 
 impl Confined {
-    /// Adds the chains. The caller's `output` chain must jump to [`OUTGOING`].
+    /// Adds the chains. The caller's `output` chain must jump to [`OUTGOING_CHAIN`].
     pub(super) fn add_chains(
         &self,
         table: &mut Table,
         port: u16,
-        closed: &BTreeSet<IpNet>,
+        closed_networks: &BTreeSet<IpNet>,
         can_reject: bool,
     ) {
         let [tcp, udp] = [TCP, UDP].map(|protocol| is(L4PROTO, &[protocol as u8]));
@@ -95,16 +95,16 @@ impl Confined {
 
         self.add_refusal(table, can_reject);
         // `memberlist`: refuses a TCP segment that begins like gossip.
-        add_signatures(table, "memberlist", &MEMBERLIST);
+        add_signatures(table, "memberlist", &MEMBERLIST_SIGNATURES);
         // `tls`: refuses a TCP segment that begins a TLS handshake.
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
         // `strict_out`: refuses gossip that leaves outside every overlay.
-        table.chain(OUTGOING, None);
-        table.rule(&is_overlay(OIFGROUP), ACCEPT);
+        table.chain(OUTGOING_CHAIN, None);
+        table.rule(&is_overlay_interface(OIFGROUP), ACCEPT);
         // Leave packets for overlay addresses to the other chains, which drop them silently. A
         // reset would end connections that must survive a restart of hushwire.
-        table.rules_to(closed.iter().copied(), ACCEPT);
+        table.rules_to(closed_networks.iter().copied(), ACCEPT);
         for field in [DPORT, SPORT] {
             table.rule(&[udp.clone(), has_port(field)], goto("refuse"));
         }
@@ -127,7 +127,7 @@ impl Confined {
         // user will receive a datagram, so UDP is dropped unless another user is known to listen
         // there.
         table.chain("strict_in", None);
-        table.rule(&is_overlay(IIFGROUP), ACCEPT);
+        table.rule(&is_overlay_interface(IIFGROUP), ACCEPT);
         add_destinations(table, &self.exposed, goto("exposed"));
         add_destinations(table, &self.foreign, ACCEPT);
         table.rule(std::slice::from_ref(&udp), DROP);
@@ -142,11 +142,11 @@ impl Confined {
 
     fn add_refusal(&self, table: &mut Table, can_reject: bool) {
         // `spared`: accepts the packets of users whom `strict` does not confine.
-        table.chain(SPARED, None);
+        table.chain(SPARED_CHAIN, None);
         match &self.users {
             Users::Only(uids) => {
-                let is_other = uids.iter().map(|uid| is_not(SKUID, &uid.to_ne_bytes()));
-                table.rule(&is_other.collect::<Vec<_>>(), ACCEPT);
+                let is_other_user = uids.iter().map(|uid| is_not(SKUID, &uid.to_ne_bytes()));
+                table.rule(&is_other_user.collect::<Vec<_>>(), ACCEPT);
             }
             Users::AllBut(uids) => {
                 for uid in uids {
@@ -158,8 +158,8 @@ impl Confined {
         // `refuse`: counts a packet that `spared` does not accept, and resets its connection or
         // drops it.
         table.chain("refuse", None);
-        table.rule(&[], jump(SPARED));
-        table.rule(&[counter(STRAY)], CONTINUE);
+        table.rule(&[], jump(SPARED_CHAIN));
+        table.rule(&[counter(STRAY_COUNTER)], CONTINUE);
         if can_reject {
             table.reset(&is(L4PROTO, &[TCP as u8]));
         }
@@ -189,17 +189,17 @@ fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Ve
 
 /// Returns the expressions that match the interface of any hushwire: a group that is odd and has
 /// one of the bits 8 to 23. Our groups are odd 24-bit hashes, whereas operators use small numbers.
-fn is_overlay(group: Field) -> [Vec<u8>; 2] {
+fn is_overlay_interface(group: Field) -> [Vec<u8>; 2] {
     [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
 }
 
 /// Returns the users that an installed table confines; `None` if it has no rules for `strict`.
 pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<Users>> {
-    if nftables::comparisons(kernel, table, OUTGOING)?.is_empty() {
+    if nftables::comparisons(kernel, table, OUTGOING_CHAIN)?.is_empty() {
         return Ok(None);
     }
 
-    let spared = nftables::comparisons(kernel, table, SPARED)?;
+    let spared = nftables::comparisons(kernel, table, SPARED_CHAIN)?;
     let uids =
         spared.iter().filter_map(|comparison| comparison.value()).map(u32::from_ne_bytes).collect();
     let lists_exempt_users = spared.iter().all(|comparison| comparison.is_equal);

@@ -27,11 +27,11 @@ pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
 /// Like [`install_firewall`], with the rules for `strict`.
 pub(crate) fn install_confining(
     overlay: &Overlay,
-    confined: Option<Confined>,
+    strict_rules: Option<Confined>,
 ) -> Result<(), Error> {
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
     let mut firewall = Firewall::new(&overlay.interface);
-    firewall.confine(confined);
+    firewall.confine(strict_rules);
     firewall.correct(&kernel, overlay, Vec::new).map_err(Error::Firewall)?;
     Ok(())
 }

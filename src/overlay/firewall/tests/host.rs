@@ -12,7 +12,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{setsockopt, sockopt::BindToDevice};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, socket};
 
-use super::super::{REFUSED_IN, REFUSED_OUT, STRAY, nftables};
+use super::super::{REFUSED_IN, REFUSED_OUT, STRAY_COUNTER, nftables};
 use super::run;
 use crate::net::ip::{Headers, ICMP, ICMPV6, TCP, UDP, checksum};
 use crate::net::tcp::{ACK, RST, SYN};
@@ -181,7 +181,7 @@ impl Host {
 
     fn counters(&self) -> [(&'static str, u64); 3] {
         let count = |name| nftables::packets(&self.kernel, TABLE, name).unwrap_or_default();
-        [REFUSED_IN, REFUSED_OUT, STRAY].map(|name| (name, count(name)))
+        [REFUSED_IN, REFUSED_OUT, STRAY_COUNTER].map(|name| (name, count(name)))
     }
 
     fn tun(&self, name: &str) -> &Tun {
