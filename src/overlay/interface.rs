@@ -199,7 +199,7 @@ impl<'k> Interface<'k> {
 
         // Ignore errors: only IPv6 needs the IPsec bypass policies, and IPv4 must still come up.
         let _ = ipsec::correct(overlay);
-        let wanted = self.wanted_routes(overlay)?;
+        let wanted = self.correct_rules_and_plan_routes(overlay)?;
         let mut present = BTreeSet::new();
         for table in [libc::RT_TABLE_MAIN.into(), policy_rules::table(&overlay.interface)] {
             let routes = self.routes(table);
@@ -237,7 +237,10 @@ impl<'k> Interface<'k> {
 
     /// Returns the routes of an overlay, each with its prefix, and corrects the policy rules that
     /// select them.
-    fn wanted_routes(&self, overlay: &Overlay) -> Result<BTreeMap<Route, IpNet>, Error> {
+    fn correct_rules_and_plan_routes(
+        &self,
+        overlay: &Overlay,
+    ) -> Result<BTreeMap<Route, IpNet>, Error> {
         let main = libc::RT_TABLE_MAIN.into();
         let mut wanted: BTreeMap<_, _> =
             overlay.routes.iter().map(|network| (route(network, main), *network)).collect();
@@ -275,12 +278,12 @@ impl<'k> Interface<'k> {
             .unwrap_or_default();
         // The kernel lists the settings as an array of 32-bit values, starting with ID 1. A value
         // of 0 means that IPsec is not disabled.
-        let is_on = |setting: &u16| {
+        let is_ipsec_enabled = |setting: &u16| {
             bytes_at(present, 4 * (usize::from(*setting) - 1)).is_ok_and(|off| off == [0; 4])
         };
         let change = |setting| attribute(setting, &1_u32.to_ne_bytes());
         let changes: Vec<u8> =
-            DISABLE_IPSEC_SETTINGS.into_iter().filter(is_on).flat_map(change).collect();
+            DISABLE_IPSEC_SETTINGS.into_iter().filter(is_ipsec_enabled).flat_map(change).collect();
         match changes.is_empty() {
             true => Ok(()),
             false => {
@@ -467,7 +470,7 @@ pub(super) fn all(kernel: &Netlink) -> Vec<(Link, Vec<IpNet>)> {
         by_interface.entry(index).or_default().push(address.net);
     }
     let read = |response: Vec<u8>| {
-        let link = describe(&response, libc::IFF_UP)?;
+        let link = parse_link(&response, libc::IFF_UP)?;
         let addresses = by_interface.remove(&bytes_at(&response, 4).ok()?).unwrap_or_default();
         Some((link, addresses))
     };
@@ -488,7 +491,7 @@ pub(super) fn with_address(
     addresses.filter(move |(_, address)| is_wanted(&address.net)).filter_map(
         move |(index, address)| {
             let response = kernel.request(&link_request(0, index)).ok()?.concat();
-            Some((describe(&response, flags)?, address.net))
+            Some((parse_link(&response, flags)?, address.net))
         },
     )
 }
@@ -500,7 +503,7 @@ fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
 
 /// Returns name and group of an interface that has all `wanted` flags, and is neither loopback nor
 /// a dummy.
-fn describe(link: &[u8], wanted: i32) -> Option<Link> {
+fn parse_link(link: &[u8], wanted: i32) -> Option<Link> {
     let attributes = link.get(16..)?;
     let flags = i32::from_ne_bytes(bytes_at(link, 8).ok()?);
     let kind =

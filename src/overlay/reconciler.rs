@@ -31,9 +31,9 @@ pub struct Reconciler {
     /// Addresses that belong to no peer, but are also routed into the interface. They do not affect
     /// the firewall rules.
     extra_routes: BTreeSet<IpNet>,
-    place: NetnsTarget,
+    netns_target: NetnsTarget,
     tun: Option<Tun>,
-    corrected: Vec<&'static str>,
+    corrected_parts: Vec<&'static str>,
     /// True if the last [`Reconciler::apply`] reached the declared state, which has not changed
     /// since.
     is_settled: bool,
@@ -42,37 +42,37 @@ pub struct Reconciler {
     own_firewall: Firewall,
     /// The firewall in the interface's namespace. It is used only if that is not hushwire's own
     /// namespace.
-    firewall: Firewall,
+    target_firewall: Firewall,
 }
 
 impl Reconciler {
     /// Declares an overlay. `tun` is an interface inherited from a previous hushwire.
-    pub fn new(overlay: Overlay, place: NetnsTarget, tun: Option<Tun>) -> Self {
-        let firewall = Firewall::new(&overlay.interface);
-        let own_firewall = firewall.clone();
+    pub fn new(overlay: Overlay, netns_target: NetnsTarget, tun: Option<Tun>) -> Self {
+        let target_firewall = Firewall::new(&overlay.interface);
+        let own_firewall = target_firewall.clone();
         Self {
             overlay,
             extra_routes: BTreeSet::new(),
-            place,
+            netns_target,
             tun,
-            corrected: Vec::new(),
+            corrected_parts: Vec::new(),
             is_settled: false,
             is_new_tun: true,
             own_firewall,
-            firewall,
+            target_firewall,
         }
     }
 
     /// Replaces the declared state. The name of the interface must stay the same.
-    pub fn declare(&mut self, overlay: Overlay, place: NetnsTarget) {
+    pub fn declare(&mut self, overlay: Overlay, netns_target: NetnsTarget) {
         if (Overlay { mtu: self.overlay.mtu, ..overlay.clone() }) != self.overlay
-            || self.place != place
+            || self.netns_target != netns_target
         {
             self.invalidate_firewalls();
         }
         self.is_settled = false;
         self.overlay = overlay;
-        self.place = place;
+        self.netns_target = netns_target;
     }
 
     /// Declares the additional prefixes that are blocked outside the tunnel.
@@ -88,7 +88,7 @@ impl Reconciler {
     /// namespace if the two differ.
     pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
         self.own_firewall.confine(here);
-        self.firewall.confine(there);
+        self.target_firewall.confine(there);
     }
 
     /// Declares the addresses that belong to no peer, but are also routed into the interface.
@@ -104,9 +104,9 @@ impl Reconciler {
     }
 
     /// Changes the declared namespace. The interface is recreated there.
-    pub fn set_place(&mut self, place: NetnsTarget) {
+    pub fn set_place(&mut self, netns_target: NetnsTarget) {
         self.discard_tun();
-        self.place = place;
+        self.netns_target = netns_target;
         self.is_settled = false;
         self.invalidate_firewalls();
     }
@@ -118,7 +118,7 @@ impl Reconciler {
 
     /// Returns the declared namespace of the interface.
     pub fn place(&self) -> &NetnsTarget {
-        &self.place
+        &self.netns_target
     }
 
     /// Returns the TUN, if there is one.
@@ -134,7 +134,7 @@ impl Reconciler {
     /// Deletes the interface and the firewall.
     pub fn remove(&mut self) {
         self.discard_tun();
-        remove_firewall(&self.overlay.interface, &self.place);
+        remove_firewall(&self.overlay.interface, &self.netns_target);
     }
 
     /// Deletes the routing rules and IPsec policies that would outlive the interface. Errors are
@@ -147,24 +147,25 @@ impl Reconciler {
 
     /// Returns the parts that another program had changed before the last [`Reconciler::apply`].
     pub fn corrected(&self) -> &[&'static str] {
-        &self.corrected
+        &self.corrected_parts
     }
 
     /// Returns true if the last [`Reconciler::apply`] reached the current declared state.
     pub(crate) fn is_settled(&self) -> bool {
-        let is_settled_there = self.place == NetnsTarget::Own || self.firewall.is_settled();
+        let is_settled_there =
+            self.netns_target == NetnsTarget::Own || self.target_firewall.is_settled();
         self.is_settled && self.own_firewall.is_settled() && is_settled_there
     }
 
     /// Brings the machine to the declared state, as far as currently possible. The call is
     /// idempotent.
     pub fn apply(&mut self) -> State {
-        self.corrected.clear();
+        self.corrected_parts.clear();
         let state = self.correct().unwrap_or_else(State::Down);
         if !std::mem::replace(&mut self.is_settled, matches!(state, State::Up)) {
             // The declared state had not been reached before this call. So the changes were part of
             // the setup, and did not undo another program's changes.
-            self.corrected.clear();
+            self.corrected_parts.clear();
         }
         state
     }
@@ -177,16 +178,16 @@ impl Reconciler {
             let is_changed = own_firewall
                 .correct(&netfilter, overlay, || present_addresses(tun.as_ref()))
                 .map_err(Error::Firewall)?;
-            self.corrected.extend(is_changed.then_some("the firewall table"));
+            self.corrected_parts.extend(is_changed.then_some("the firewall table"));
             let target = match self.find_namespace()? {
                 ControlFlow::Continue(target) => target,
                 ControlFlow::Break(state) => return Ok(state),
             };
-            if !self.is_in(&target) {
+            if !self.is_interface_in(&target) {
                 self.discard_tun();
-                self.tun = Some(create(&self.overlay.interface, &target)?);
+                self.tun = Some(create_tun_in(&self.overlay.interface, &target)?);
                 self.is_new_tun = true;
-                self.corrected.push("the interface, which was deleted");
+                self.corrected_parts.push("the interface, which was deleted");
             }
             if !self.correct_in(&target)? {
                 return Ok(State::Up);
@@ -203,12 +204,12 @@ impl Reconciler {
     /// no such namespace.
     fn find_namespace(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
         let own = open_namespace(Path::new(namespace::OWN))?;
-        let there = match self.place.clone() {
+        let there = match self.netns_target.clone() {
             NetnsTarget::Own => own,
             NetnsTarget::At(path) => open_namespace(&path)?,
             NetnsTarget::Of(process, exit_reason) => match process.namespace() {
                 Ok(Some(there)) => there,
-                Ok(None) => return Ok(self.wait(Some(exit_reason))),
+                Ok(None) => return Ok(self.discard_tun_and_wait(Some(exit_reason))),
                 Err(error) => return Err(Error::Namespace { path: process.path(), error }),
             },
             NetnsTarget::Docker { sandbox, routes } => {
@@ -218,29 +219,29 @@ impl Reconciler {
                     return Ok(ControlFlow::Break(State::WithDocker));
                 };
                 self.install_firewall_in(&there)?;
-                if !self.is_set_up_in(&there, &routes)? {
+                if !self.has_docker_finished(&there, &routes)? {
                     return Ok(ControlFlow::Break(State::WithDocker));
                 }
-                self.place = NetnsTarget::At(sandbox);
+                self.netns_target = NetnsTarget::At(sandbox);
                 there
             }
             NetnsTarget::Nowhere => {
                 self.discard_tun();
                 return Ok(ControlFlow::Break(State::NoContainer));
             }
-            NetnsTarget::Absent(reason) => return Ok(self.wait(Some(reason))),
+            NetnsTarget::Absent(reason) => return Ok(self.discard_tun_and_wait(Some(reason))),
             NetnsTarget::Unknown(reason) => {
                 let there = self.tun.as_ref().and_then(|tun| tun.namespace().ok());
                 match there.map(Namespace::from).filter(|there| !there.is(&own)) {
                     Some(there) => there,
-                    None => return Ok(self.wait(reason)),
+                    None => return Ok(self.discard_tun_and_wait(reason)),
                 }
             }
         };
         Ok(ControlFlow::Continue(there))
     }
 
-    fn wait(&mut self, reason: Option<String>) -> ControlFlow<State, Namespace> {
+    fn discard_tun_and_wait(&mut self, reason: Option<String>) -> ControlFlow<State, Namespace> {
         self.discard_tun();
         ControlFlow::Break(State::Waiting(reason))
     }
@@ -248,8 +249,8 @@ impl Reconciler {
     /// Corrects the interface and the firewall in the interface's namespace. Returns true if this
     /// deleted an address.
     fn correct_in(&mut self, target: &Namespace) -> Result<bool, Error> {
-        let Self { overlay, extra_routes, tun, firewall, corrected, .. } = self;
-        let extended = (!extra_routes.is_empty())
+        let Self { overlay, extra_routes, tun, target_firewall, corrected_parts, .. } = self;
+        let extended_overlay = (!extra_routes.is_empty())
             .then(|| Overlay { routes: &overlay.routes | extra_routes, ..overlay.clone() });
         // Compare the namespaces themselves, because a container on the host network shares ours.
         let is_own = target.is(&open_namespace(Path::new(namespace::OWN))?);
@@ -258,25 +259,28 @@ impl Reconciler {
                 if !is_own {
                     let netfilter = Netlink::netfilter().map_err(Error::Firewall)?;
                     let present = || interface.addresses();
-                    let is_changed =
-                        firewall.correct(&netfilter, overlay, present).map_err(Error::Firewall)?;
+                    let is_changed = target_firewall
+                        .correct(&netfilter, overlay, present)
+                        .map_err(Error::Firewall)?;
                     let part = "the firewall table in the interface's namespace";
-                    corrected.extend(is_changed.then_some(part));
+                    corrected_parts.extend(is_changed.then_some(part));
                 }
-                let has_deleted = interface.correct(extended.as_ref().unwrap_or(overlay))?;
-                if interface.has_changed() && corrected.is_empty() {
-                    corrected.push("settings, addresses, routes or routing rules of the interface");
+                let has_deleted_address =
+                    interface.correct(extended_overlay.as_ref().unwrap_or(overlay))?;
+                if interface.has_changed() && corrected_parts.is_empty() {
+                    corrected_parts
+                        .push("settings, addresses, routes or routing rules of the interface");
                 }
-                Ok(has_deleted)
+                Ok(has_deleted_address)
             })
         };
-        if is_own { correct() } else { inside(target, correct) }
+        if is_own { correct() } else { run_inside(target, correct) }
     }
 
     /// Creates the interface that Docker will move into a container, without addresses.
     fn create_for_docker(&mut self, own: &Namespace) -> Result<(), Error> {
         if self.tun.is_none() {
-            self.tun = Some(create(&self.overlay.interface, own)?);
+            self.tun = Some(create_tun_in(&self.overlay.interface, own)?);
             self.is_new_tun = true;
             with_interface(self.tun.as_ref(), |interface| {
                 interface.correct_settings(&self.overlay)
@@ -287,26 +291,30 @@ impl Reconciler {
 
     /// Installs the firewall in a container's namespace, while Docker configures the interface.
     fn install_firewall_in(&mut self, namespace: &Namespace) -> Result<(), Error> {
-        let Self { overlay, firewall, .. } = self;
-        inside(namespace, || {
+        let Self { overlay, target_firewall, .. } = self;
+        run_inside(namespace, || {
             let netfilter = Netlink::netfilter().map_err(Error::Firewall)?;
-            firewall.correct(&netfilter, overlay, Vec::new).map_err(Error::Firewall)?;
+            target_firewall.correct(&netfilter, overlay, Vec::new).map_err(Error::Firewall)?;
             Ok(())
         })
     }
 
     /// Returns true if Docker has finished: the interface is in the container's namespace, and up
     /// with these routes.
-    fn is_set_up_in(&self, namespace: &Namespace, routes: &BTreeSet<IpNet>) -> Result<bool, Error> {
+    fn has_docker_finished(
+        &self,
+        namespace: &Namespace,
+        routes: &BTreeSet<IpNet>,
+    ) -> Result<bool, Error> {
         let is_up = || with_interface(self.tun.as_ref(), |interface| interface.is_up_with(routes));
-        match inside(namespace, is_up) {
+        match run_inside(namespace, is_up) {
             Err(Error::Gone(_)) => Ok(false),
             result => result,
         }
     }
 
     /// Returns true if there is a TUN and its interface is in this namespace.
-    fn is_in(&self, namespace: &Namespace) -> bool {
+    fn is_interface_in(&self, namespace: &Namespace) -> bool {
         match self.tun.as_ref().map(Tun::namespace) {
             Some(Ok(present)) => Namespace::from(present).is(namespace),
             // Linux before 5.2 cannot return a TUN's namespace (EINVAL), so assume that the
@@ -328,7 +336,7 @@ impl Reconciler {
 
     fn invalidate_firewalls(&mut self) {
         self.own_firewall.invalidate();
-        self.firewall.invalidate();
+        self.target_firewall.invalidate();
     }
 
     /// Returns the peers' overlay addresses that are routed through another interface, each with
@@ -379,9 +387,9 @@ impl Reconciler {
         read: fn(&Firewall, &Netlink) -> io::Result<T>,
     ) -> io::Result<T> {
         match &self.tun {
-            Some(tun) if self.place != NetnsTarget::Own => {
+            Some(tun) if self.netns_target != NetnsTarget::Own => {
                 let namespace = Namespace::from(tun.namespace()?);
-                namespace.inside(|| read(&self.firewall, &Netlink::netfilter()?))?
+                namespace.inside(|| read(&self.target_firewall, &Netlink::netfilter()?))?
             }
             _ => read(&self.own_firewall, &Netlink::netfilter()?),
         }
@@ -392,7 +400,7 @@ impl Reconciler {
 ///
 /// A TUN created inside a container's namespace would keep the namespace alive after the container
 /// has exited.
-fn create(interface: &str, target: &Namespace) -> Result<Tun, Error> {
+fn create_tun_in(interface: &str, target: &Namespace) -> Result<Tun, Error> {
     let tun = Tun::create(interface).map_err(|error| Error::of_tun(interface, error))?;
     if !target.is(&open_namespace(Path::new(namespace::OWN))?) {
         with_interface(Some(&tun), |interface| interface.move_to(target))?;
@@ -408,7 +416,7 @@ fn open_namespace(path: &Path) -> Result<Namespace, Error> {
     Namespace::open(path).map_err(|error| Error::Namespace { path: path.to_owned(), error })
 }
 
-fn inside<T: Send>(
+fn run_inside<T: Send>(
     namespace: &Namespace,
     work: impl FnOnce() -> Result<T, Error> + Send,
 ) -> Result<T, Error> {

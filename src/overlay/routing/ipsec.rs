@@ -102,7 +102,7 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
     let own: Vec<_> = own.collect();
     // Skip the kernel requests for an overlay without IPv6, because every reconciliation calls this
     // function.
-    if own.is_empty() { Ok(()) } else { replace(group, own) }
+    if own.is_empty() { Ok(()) } else { replace_policies(group, own) }
 }
 
 /// Deletes the policies of an interface.
@@ -110,7 +110,7 @@ pub fn correct(overlay: &Overlay) -> io::Result<()> {
 /// # Errors
 /// The kernel's error.
 pub fn remove(interface: &str) -> io::Result<()> {
-    replace(group(interface), Vec::new())
+    replace_policies(group(interface), Vec::new())
 }
 
 /// Returns a socket that receives a notification for each policy change; `None` on a machine
@@ -119,20 +119,26 @@ pub(crate) fn changes() -> Option<io::Result<OwnedFd>> {
     is_xfrm_loaded().then(netlink::subscribe_ipsec_policy_changes)
 }
 
-fn replace(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
+fn replace_policies(group: u32, mut wanted: Vec<Policy>) -> io::Result<()> {
     if !is_xfrm_loaded() {
         return Ok(());
     }
     let kernel = Netlink::ipsec()?;
     let all = kernel.request(&message(XFRM_MSG_GETPOLICY, libc::NLM_F_DUMP, &[&[0; 64]]))?;
     let all = all.iter().map(|policy| Policy::read(policy)).collect::<io::Result<Vec<_>>>()?;
-    let (ours, others): (Vec<_>, Vec<_>) =
+    let (our_policies, other_policies): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|policy| policy.belongs_to(group));
-    if !others.iter().any(Policy::is_ipv6) {
+    if !other_policies.iter().any(Policy::is_ipv6) {
         wanted.clear();
     }
-    wanted.iter().filter(|policy| !ours.contains(policy)).try_for_each(|new| new.add(&kernel))?;
-    ours.iter().filter(|policy| !wanted.contains(policy)).try_for_each(|old| old.delete(&kernel))
+    wanted
+        .iter()
+        .filter(|policy| !our_policies.contains(policy))
+        .try_for_each(|new| new.add(&kernel))?;
+    our_policies
+        .iter()
+        .filter(|policy| !wanted.contains(policy))
+        .try_for_each(|old| old.delete(&kernel))
 }
 
 /// Returns true if the kernel's XFRM module is loaded. This reads /proc, because opening an XFRM

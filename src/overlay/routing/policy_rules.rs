@@ -95,17 +95,20 @@ fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
 pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Option<bool>> {
     let Some(rules) = rules(kernel, family)? else { return Ok(None) };
     let table = table(interface);
-    let (ours, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_hushwires());
+    let (our_rules, other_rules): (Vec<_>, Vec<_>) =
+        rules.iter().partition(|rule| rule.is_hushwires());
     // Find the first rule of another program. Skip priority 0, the kernel's rule for local
     // addresses, which stays ahead of ours.
-    let first = others.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
-    let wanted = first.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
-    let ours = ours.into_iter().filter(|rule| rule.table() == Some(table));
-    let (current, outdated): (Vec<_>, Vec<_>) = ours.partition(|rule| rule.priority() == wanted);
+    let first_other_priority =
+        other_rules.iter().map(|rule| rule.priority()).filter(|priority| *priority > 0).min();
+    let wanted_priority = first_other_priority.map_or(PRIORITY, |first| PRIORITY.min(first - 1));
+    let our_rules = our_rules.into_iter().filter(|rule| rule.table() == Some(table));
+    let (current, outdated): (Vec<_>, Vec<_>) =
+        our_rules.partition(|rule| rule.priority() == wanted_priority);
     if current.is_empty() {
         let header = [family, 0, 0, 0, 0, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0];
         let new = [
-            attribute(FRA_PRIORITY, &wanted.to_ne_bytes()),
+            attribute(FRA_PRIORITY, &wanted_priority.to_ne_bytes()),
             attribute(FRA_TABLE, &table.to_ne_bytes()),
             attribute(FRA_PROTOCOL, &[PROTOCOL]),
         ];
