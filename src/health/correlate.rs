@@ -143,7 +143,7 @@ pub(crate) fn witness<'a>(
 /// Returns the cause of the highest rank that either end of a tunnel has observed, other than
 /// silence.
 fn identify_cause(cluster: &ClusterState, one: usize, other: usize) -> Option<Diagnosis> {
-    let both = [observed(cluster, other, one), observed(cluster, one, other)];
+    let both = [diagnose_symptom(cluster, other, one), diagnose_symptom(cluster, one, other)];
     if let Some(highest) = both.into_iter().flatten().max_by_key(|found| found.kind.rank()) {
         return Some(highest);
     }
@@ -154,7 +154,7 @@ fn identify_cause(cluster: &ClusterState, one: usize, other: usize) -> Option<Di
 
 /// Diagnoses the symptom that `observer` reports about a peer. Returns `None` if the symptom is
 /// silence, or the peer's report contradicts it.
-fn observed(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diagnosis> {
+fn diagnose_symptom(cluster: &ClusterState, observer: usize, peer: usize) -> Option<Diagnosis> {
     let (here, there) = (cluster.machines.get(observer)?, cluster.machines.get(peer)?);
     let observation = Observation::from(cluster.symptom(here, there)?);
     let Observation { cause, side, detail } = observation.clone();
@@ -203,10 +203,12 @@ fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnos
         return None;
     }
 
-    let third = |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
-    let one_direction =
-        |from, to| Diagnosis::new(Cause::OneDirection, &[from, to]).with_detail(third(&[from], to));
-    let silent = |from, to| match third(&[from], to) {
+    let witness_name =
+        |senders: &[usize], except| witness(cluster, senders, except).map(Machine::label);
+    let one_direction = |from, to| {
+        Diagnosis::new(Cause::OneDirection, &[from, to]).with_detail(witness_name(&[from], to))
+    };
+    let silent = |from, to| match witness_name(&[from], to) {
         Some(_) => one_direction(from, to),
         None if machines.len() == 2 => Diagnosis::new(Cause::Silent, &[from, to])
             .with_detail(Some("no third machine can tell why")),
@@ -218,7 +220,7 @@ fn locate_silence(cluster: &Cluster, one: usize, other: usize) -> Option<Diagnos
 
     Some(match (first.hears(second), second.hears(first)) {
         (Some(false), Some(false)) => Diagnosis::new(Cause::BothDirections, &[one, other])
-            .with_detail(third(&[one, other], one)),
+            .with_detail(witness_name(&[one, other], one)),
         (Some(false), Some(true)) => one_direction(other, one),
         (Some(true), Some(false)) => one_direction(one, other),
         (Some(false), None) => silent(other, one),
@@ -242,10 +244,10 @@ fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diag
     // it if it lists `owner`. If our file has another key for `owner`, we assume that a third
     // machine has the new key if it does not list `owner`.
     let machine = cluster.machines.get(owner);
-    let is_listed = machine.is_some_and(|machine| machine.public_key == key);
+    let is_key_in_our_file = machine.is_some_and(|machine| machine.public_key == key);
     let knows_key = |third: &Machine| {
         let lists_owner = machine.and_then(|owner| third.view_of(owner)).is_some();
-        third.report.is_some() && lists_owner == is_listed
+        third.report.is_some() && lists_owner == is_key_in_our_file
     };
 
     let mut machines = cluster.machines.iter().enumerate();
@@ -262,11 +264,11 @@ fn different_file(cluster: &Cluster, one: usize, other: usize) -> Diagnosis {
     let hash = |index| config_hash(cluster, index);
     let count =
         |index| (0..cluster.machines.len()).filter(|machine| hash(*machine) == hash(index)).count();
-    let wrong = |at, other| Diagnosis::new(Cause::DifferentFile, &[at]).affecting(other);
+    let blame = |at, other| Diagnosis::new(Cause::DifferentFile, &[at]).affecting(other);
 
     match count(one).cmp(&count(other)) {
-        std::cmp::Ordering::Less => wrong(one, other),
-        std::cmp::Ordering::Greater => wrong(other, one),
+        std::cmp::Ordering::Less => blame(one, other),
+        std::cmp::Ordering::Greater => blame(other, one),
         std::cmp::Ordering::Equal => Diagnosis::mutual(Cause::DifferentFile, one, other),
     }
 }

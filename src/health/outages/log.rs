@@ -87,7 +87,7 @@ impl OutageLog {
         let mut guard = lock(&self.entries);
         let Some(entries) = guard.as_mut() else { return };
         entries.record(sample);
-        let is_dirty = !entries.dirty.is_empty();
+        let is_dirty = !entries.dirty_slots.is_empty();
         drop(guard);
 
         if is_dirty {
@@ -115,7 +115,7 @@ fn flush(entries: &Mutex<Option<Entries>>, file: &File) {
         if let Err(error) = log_file::write(file, slot, &text) {
             debug!(%error, "cannot write the outage log");
             if let Some(entries) = lock(entries).as_mut() {
-                entries.failed.push(slot);
+                entries.failed_slots.push(slot);
             }
         }
     }
@@ -132,15 +132,15 @@ struct Entries {
     ongoing: BTreeMap<PublicKey, u64>,
     /// The last heartbeat of the previous worker. It is `Some` only while recording is suspended,
     /// because the wall clock is still earlier than this heartbeat.
-    previous: Option<Heartbeat>,
+    previous_heartbeat: Option<Heartbeat>,
     heartbeat: u64,
     last_sample: SampleTime,
     /// The time since which the clock has run without a step.
-    steady_since: u64,
+    clock_steady_since: u64,
     /// Slots that differ from the file.
-    dirty: BTreeSet<usize>,
+    dirty_slots: BTreeSet<usize>,
     /// Slots that could not be written.
-    failed: Vec<usize>,
+    failed_slots: Vec<usize>,
 }
 
 /// The time of a [`Sample`] on the wall clock and on the monotonic clock. They diverge when the
@@ -154,13 +154,13 @@ struct SampleTime {
 impl Entries {
     fn load(slots: Vec<(usize, String)>, now: u64) -> Self {
         let mut since = None;
-        let mut previous = None;
+        let mut previous_heartbeat = None;
         let mut entries = Vec::new();
         // A slot that cannot be parsed counts as damaged.
         for (slot, text) in slots {
             match slot {
                 SINCE_SLOT => since = text.parse().ok(),
-                HEARTBEAT_SLOT => previous = Heartbeat::parse(&text),
+                HEARTBEAT_SLOT => previous_heartbeat = Heartbeat::parse(&text),
                 _ => entries.extend(Entry::parse(&text).filter(|entry| entry.slot() == slot)),
             }
         }
@@ -181,12 +181,12 @@ impl Entries {
         let mut log = Self {
             since,
             entries: entries.into(),
-            previous,
-            dirty: [SINCE_SLOT].into(),
+            previous_heartbeat,
+            dirty_slots: [SINCE_SLOT].into(),
             ..Self::default()
         };
         log.find_ongoing();
-        if previous.is_none_or(|previous| previous.at <= now) {
+        if previous_heartbeat.is_none_or(|heartbeat| heartbeat.at <= now) {
             log.resume(now, 0);
         }
         log
@@ -198,14 +198,14 @@ impl Entries {
         let open: Vec<_> = open.map(|entry| (entry.number, entry.summary.peer)).collect();
         for (number, peer) in open {
             // Only the last outage with a peer can be ongoing.
-            let ended = match peer {
+            let ended_entry = match peer {
                 Some(peer) => self.ongoing.insert(peer, number),
                 None => Some(number),
             };
-            if let Some(ended) = ended {
+            if let Some(ended_entry) = ended_entry {
                 // This outage is over, but its end was never written. Passing 0 gives it the
                 // minimum length of one second.
-                self.end(ended, 0);
+                self.end(ended_entry, 0);
             }
         }
     }
@@ -215,22 +215,22 @@ impl Entries {
     fn resume(&mut self, now: u64, uptime: u64) {
         let start = now.saturating_sub(uptime);
         self.last_sample = SampleTime { now, uptime };
-        self.steady_since = now;
+        self.clock_steady_since = now;
 
-        match self.previous.take() {
+        match self.previous_heartbeat.take() {
             None => self.end_all(0),
-            Some(previous) if previous.at > now => {
-                self.correct_clock_step(now, previous.at - start)
+            Some(previous_heartbeat) if previous_heartbeat.at > now => {
+                self.correct_clock_step(now, previous_heartbeat.at - start)
             }
-            Some(previous) => self.record_gap(previous, start),
+            Some(previous_heartbeat) => self.record_gap(previous_heartbeat, start),
         }
         self.update_heartbeat(now);
     }
 
     /// Records downtime from the previous worker's last recorded activity to `start`, unless the
     /// gap is too short to count.
-    fn record_gap(&mut self, previous: Heartbeat, start: u64) {
-        let (min_gap, reason) = match previous.state {
+    fn record_gap(&mut self, previous_heartbeat: Heartbeat, start: u64) {
+        let (min_gap, reason) = match previous_heartbeat.state {
             RunState::Stopped => (MIN_OUTAGE, STOPPED),
             RunState::Running => (MIN_OUTAGE, KILLED),
             RunState::Replaced => (PAUSE_THRESHOLD, KILLED),
@@ -239,7 +239,7 @@ impl Entries {
         // An entry that is newer than the last heartbeat proves that hushwire was still running at
         // that later time.
         let times = self.entries.iter().map(|entry| entry.summary.to.unwrap_or(entry.summary.from));
-        let last_alive = times.filter(|time| *time <= start).fold(previous.at, u64::max);
+        let last_alive = times.filter(|time| *time <= start).fold(previous_heartbeat.at, u64::max);
         if start >= last_alive.saturating_add(min_gap) {
             self.add_downtime(last_alive, start, reason);
         }
@@ -247,10 +247,10 @@ impl Entries {
 
     fn record(&mut self, sample: &Sample) {
         let Sample { now, uptime, ref faults } = *sample;
-        if let Some(previous) = self.previous {
+        if let Some(previous_heartbeat) = self.previous_heartbeat {
             // A machine without a hardware clock boots with a time in the past. Record nothing
             // until NTP has corrected the clock, or the timeout has passed.
-            if now < previous.at && uptime < CLOCK_SYNC_TIMEOUT {
+            if now < previous_heartbeat.at && uptime < CLOCK_SYNC_TIMEOUT {
                 return;
             }
             self.resume(now, uptime);
@@ -279,7 +279,7 @@ impl Entries {
         let last = std::mem::replace(&mut self.last_sample, SampleTime { now, uptime });
         if now > last.now + PAUSE_THRESHOLD {
             self.add_downtime(last.now, now, PAUSED);
-            self.steady_since = now;
+            self.clock_steady_since = now;
         } else if now + 1 < last.now {
             self.correct_clock_step(now, last.now - now + uptime.saturating_sub(last.uptime));
         }
@@ -317,12 +317,12 @@ impl Entries {
         }
 
         let peer = Some(fault.peer);
-        let earlier = self.entries.iter().rfind(|entry| entry.summary.peer == peer);
-        let earlier_end = earlier.and_then(|entry| entry.summary.to).unwrap_or_default();
+        let last_entry = self.entries.iter().rfind(|entry| entry.summary.peer == peer);
+        let last_end = last_entry.and_then(|entry| entry.summary.to).unwrap_or_default();
         let number = self.add(Outage {
             peer,
             name: fault.name.clone(),
-            from: from.max(earlier_end).min(now),
+            from: from.max(last_end).min(now),
             to: None,
             times: 1,
             reason: fault.reason.to_owned(),
@@ -340,7 +340,7 @@ impl Entries {
 
     /// Corrects the recorded times after the wall clock was set back by `step` seconds.
     fn correct_clock_step(&mut self, now: u64, step: u64) {
-        let wrong_from = self.steady_since.min(now + 1);
+        let wrong_from = self.clock_steady_since.min(now + 1);
         let correct = |time: u64| if time >= wrong_from { time.saturating_sub(step) } else { time };
 
         for number in self.entries.iter().map(|entry| entry.number).collect::<Vec<_>>() {
@@ -353,8 +353,8 @@ impl Entries {
         }
 
         self.since = correct(self.since);
-        self.steady_since = now;
-        self.dirty.insert(SINCE_SLOT);
+        self.clock_steady_since = now;
+        self.dirty_slots.insert(SINCE_SLOT);
     }
 
     /// Adds an outage, and returns the number of its entry.
@@ -395,7 +395,7 @@ impl Entries {
                 }
                 (end, _) => {
                     self.since = self.since.max(end.unwrap_or_default());
-                    self.dirty.insert(SINCE_SLOT);
+                    self.dirty_slots.insert(SINCE_SLOT);
                 }
             }
         }
@@ -404,7 +404,7 @@ impl Entries {
     fn push(&mut self, outages: &[Outage]) -> u64 {
         let number = self.next_number();
         if let Some(entry) = Entry::pack(number, outages) {
-            self.dirty.insert(entry.slot());
+            self.dirty_slots.insert(entry.slot());
             self.entries.push_back(entry);
         }
         number
@@ -446,7 +446,7 @@ impl Entries {
             && let Some(stored) = self.entries.get_mut(index)
             && *stored != entry
         {
-            self.dirty.insert(entry.slot());
+            self.dirty_slots.insert(entry.slot());
             *stored = entry;
         }
     }
@@ -461,29 +461,29 @@ impl Entries {
 
     fn update_heartbeat(&mut self, now: u64) {
         self.heartbeat = now;
-        self.dirty.extend(self.failed.drain(..).chain([HEARTBEAT_SLOT]));
+        self.dirty_slots.extend(self.failed_slots.drain(..).chain([HEARTBEAT_SLOT]));
     }
 
     /// Returns the new text of each changed slot.
     fn take_changes(&mut self) -> Vec<(usize, String)> {
-        let dirty = std::mem::take(&mut self.dirty);
+        let dirty_slots = std::mem::take(&mut self.dirty_slots);
         let mut changes = Vec::new();
 
-        if dirty.contains(&SINCE_SLOT) {
+        if dirty_slots.contains(&SINCE_SLOT) {
             changes.push((SINCE_SLOT, self.since.to_string()));
         }
-        if dirty.contains(&HEARTBEAT_SLOT) {
+        if dirty_slots.contains(&HEARTBEAT_SLOT) {
             let heartbeat = Heartbeat { state: RunState::Running, at: self.heartbeat };
             changes.push((HEARTBEAT_SLOT, heartbeat.text()));
         }
-        for entry in self.entries.iter().filter(|entry| dirty.contains(&entry.slot())) {
+        for entry in self.entries.iter().filter(|entry| dirty_slots.contains(&entry.slot())) {
             changes.push((entry.slot(), entry.text()));
         }
         changes
     }
 
     fn between(&self, from: u64, to: u64) -> Option<Record> {
-        if self.previous.is_some() {
+        if self.previous_heartbeat.is_some() {
             return None;
         }
 

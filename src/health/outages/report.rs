@@ -86,21 +86,22 @@ impl OutageReport {
         let range = window.from.saturating_sub(MAX_SKEW)..window.to + MAX_SKEW;
         let logs = fetch(range.start, range.end)?;
 
-        let wider = widen_to_crashes(range.clone(), &logs);
+        let wider_range = widen_to_crashes(range.clone(), &logs);
         // Fetch the wider range too. Fall back to the first logs if that request fails, or if more
         // of its responses are truncated.
-        if wider != range
-            && let Ok(wider_logs) = fetch(wider.start, wider.end)
+        if wider_range != range
+            && let Ok(wider_logs) = fetch(wider_range.start, wider_range.end)
             && count_complete(&wider_logs) >= count_complete(&logs)
         {
-            return Ok(Self::join(&wider_logs, wider, window));
+            return Ok(Self::join(&wider_logs, wider_range, window));
         }
         Ok(Self::join(&logs, range, window))
     }
 
-    /// Joins logs into a report. `fetched` is the time range for which the logs were requested.
-    pub(crate) fn join(logs: &[MachineRecord], fetched: Range<u64>, window: Window) -> Self {
-        let logs = Logs { logs, fetched };
+    /// Joins logs into a report. `fetched_range` is the time range for which the logs were
+    /// requested.
+    pub(crate) fn join(logs: &[MachineRecord], fetched_range: Range<u64>, window: Window) -> Self {
+        let logs = Logs { logs, fetched_range };
         let machine_outages = logs.machine_outages();
         let mut claims = logs.tunnel_outages(&machine_outages);
         claims.extend(machine_outages);
@@ -212,13 +213,13 @@ struct PeerEvidence {
     /// The last moment within the gap at which the peer was still receiving from the machine.
     last_heard: Option<u64>,
     /// The starts of the peer's outages with the machine.
-    lost_at: Vec<u64>,
+    outage_starts: Vec<u64>,
 }
 
 /// The logs of all machines. A machine is identified by its name, which survives a key rotation.
 struct Logs<'a> {
     logs: &'a [MachineRecord],
-    fetched: Range<u64>,
+    fetched_range: Range<u64>,
 }
 
 impl Logs<'_> {
@@ -258,16 +259,16 @@ impl Logs<'_> {
             gap.span.start = last_heard;
         }
 
-        let mut losses = evidence.iter().flat_map(|peer| &peer.lost_at);
+        let mut losses = evidence.iter().flat_map(|peer| &peer.outage_starts);
         let is_confirmed = losses.any(|at| at.abs_diff(gap.span.start) <= MIN_OUTAGE);
         gap.may_start_later = gap.cause == Some(Cause::Killed) && !is_confirmed;
 
-        (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched.end).then_some(gap)
+        (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched_range.end).then_some(gap)
     }
 
     /// Returns the evidence in a peer's record about a machine that has a gap in its log.
     fn peer_evidence(&self, record: &Record, machine: &str, gap: &Range<u64>) -> PeerEvidence {
-        let mut lost_at = Vec::new();
+        let mut outage_starts = Vec::new();
         let mut silences = Vec::new();
         for outage in &record.outages {
             let rank = Observation::from_label(&outage.reason).map(|seen| seen.cause.rank());
@@ -276,21 +277,21 @@ impl Logs<'_> {
                 // The peer's own hushwire was not running, so it received nothing.
                 None => silences.push(span(outage)),
                 Some(key) if !is_tunnel_up && self.name(&key) == machine => {
-                    lost_at.push(outage.from);
+                    outage_starts.push(outage.from);
                     silences.push(span(outage));
                 }
                 Some(_) => {}
             }
         }
 
-        let start = gap.start.max(record.since).max(self.fetched.start);
-        let watched = start..gap.end.min(self.fetched.end);
+        let start = gap.start.max(record.since).max(self.fetched_range.start);
+        let observed_span = start..gap.end.min(self.fetched_range.end);
         // A short span between two outages does not prove that the peer received anything, because
         // outages shorter than `MIN_OUTAGE` are not logged.
         let is_proof = |span: &Range<u64>| span.start == gap.start || length(span) > MIN_OUTAGE;
-        let receiving = subtract(watched, &silences).into_iter().filter(is_proof);
+        let receiving_spans = subtract(observed_span, &silences).into_iter().filter(is_proof);
 
-        PeerEvidence { last_heard: receiving.map(|span| span.end).max(), lost_at }
+        PeerEvidence { last_heard: receiving_spans.map(|span| span.end).max(), outage_starts }
     }
 
     /// Returns the outages of each tunnel that no outage of a whole machine explains.
@@ -305,12 +306,12 @@ impl Logs<'_> {
 
         let mut resolved = Vec::new();
         for (ends, claims) in tunnels {
-            let explained: Vec<_> = machine_outages
+            let machine_downtimes: Vec<_> = machine_outages
                 .iter()
                 .filter(|outage| outage.machines.iter().all(|name| ends.contains(name)))
                 .map(|outage| outage.span.clone())
                 .collect();
-            resolved.extend(resolve(coalesce(claims), &explained));
+            resolved.extend(join_tunnel_claims(coalesce(claims), &machine_downtimes));
         }
         resolved
     }
@@ -372,9 +373,9 @@ impl Logs<'_> {
     }
 }
 
-/// Joins the claims of both ends of a tunnel. `explained` has the periods in which either machine
-/// itself was down. The result omits these periods.
-fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
+/// Joins the claims of both ends of a tunnel. `machine_downtimes` has the periods in which either
+/// machine itself was down. The result omits these periods.
+fn join_tunnel_claims(mut claims: Vec<Claim>, machine_downtimes: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
     // Higher ranks take precedence. The other sort keys make the result the same on whichever
     // machine the report is requested.
@@ -382,12 +383,14 @@ fn resolve(mut claims: Vec<Claim>, explained: &[Range<u64>]) -> Vec<Claim> {
 
     let mut outages: Vec<Claim> = Vec::new();
     for claim in claims {
-        let taken = explained.iter().chain(outages.iter().map(|outage| &outage.span));
-        let taken: Vec<_> = taken.cloned().collect();
-        for rest in subtract(claim.span.clone(), &taken) {
+        let covered_spans =
+            machine_downtimes.iter().chain(outages.iter().map(|outage| &outage.span));
+        let covered_spans: Vec<_> = covered_spans.cloned().collect();
+        for rest in subtract(claim.span.clone(), &covered_spans) {
             // Tolerate less skew before a machine's downtime than elsewhere: a peer notices a
             // stopped machine at once, but may take a while to reconnect.
-            let precedes_downtime = explained.iter().any(|downtime| downtime.start == rest.end);
+            let precedes_downtime =
+                machine_downtimes.iter().any(|downtime| downtime.start == rest.end);
             let skew = if precedes_downtime { MIN_OUTAGE } else { MAX_SKEW };
             if rest == claim.span || length(&rest) > skew {
                 outages.push(Claim { span: rest, ..claim.clone() });
