@@ -54,16 +54,16 @@ const PAGE: &str = "<!DOCTYPE html>
 <p><a href=\"/-/ready\">Ready?</a>
 ";
 
-/// Listens on an address. `present` is the socket that the new one replaces, if there is one.
+/// Listens on an address. `old_listener` is the socket that the new one replaces, if there is one.
 ///
 /// # Errors
 /// The kernel's error, with a suggested fix.
-pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdListener> {
-    open(address, present)
+pub fn listen(address: SocketAddr, old_listener: Option<&StdListener>) -> io::Result<StdListener> {
+    open(address, old_listener)
         .or_else(|error| match error.raw_os_error() {
             // The machine has no IPv6.
             Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL) if address.ip().is_unspecified() => {
-                open((Ipv4Addr::UNSPECIFIED, address.port()).into(), present)
+                open((Ipv4Addr::UNSPECIFIED, address.port()).into(), old_listener)
             }
             _ => Err(error),
         })
@@ -83,7 +83,7 @@ pub fn listen(address: SocketAddr, present: Option<&StdListener>) -> io::Result<
         })
 }
 
-fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdListener> {
+fn open(address: SocketAddr, old_listener: Option<&StdListener>) -> io::Result<StdListener> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
@@ -96,10 +96,10 @@ fn open(address: SocketAddr, present: Option<&StdListener>) -> io::Result<StdLis
     // The socket being replaced may have the same port, as when 127.0.0.1:9586 changes to :9586.
     // Set SO_REUSEPORT on both, so that the bind succeeds. A port of another process still counts
     // as in use, because its socket lacks the option.
-    let same_port = present
-        .filter(|present| present.local_addr().is_ok_and(|local| local.port() == address.port()));
-    if let Some(present) = same_port {
-        sockopt::set_socket_reuseport(present, true)?;
+    let old_on_same_port = old_listener
+        .filter(|old| old.local_addr().is_ok_and(|local| local.port() == address.port()));
+    if let Some(old_listener) = old_on_same_port {
+        sockopt::set_socket_reuseport(old_listener, true)?;
         sockopt::set_socket_reuseport(&socket, true)?;
     }
     bind(&socket, &address)?;
@@ -161,8 +161,8 @@ async fn handle_request(
 
 /// Returns the status that `hushwire status` shows.
 async fn status(calls: &mpsc::Sender<TypedCall>) -> Option<Box<DaemonState>> {
-    let (_sent, sent) = tokio::sync::oneshot::channel();
-    match uapi::ask_typed(calls, uapi::Request::Status, sent).await {
+    let (_reply_guard, reply_sent) = tokio::sync::oneshot::channel();
+    match uapi::ask_typed(calls, uapi::Request::Status, reply_sent).await {
         TypedReply::Status(status) => Some(status),
         _ => None,
     }

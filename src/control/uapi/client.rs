@@ -126,14 +126,14 @@ pub(crate) fn fetch_cluster_state(interface: &str) -> Result<ClusterState, Clien
 #[serde(untagged)]
 enum AnyVersion<T, V> {
     Typed(T),
-    View(V),
+    Public(V),
 }
 
 impl<T, V: Into<T>> AnyVersion<T, V> {
     fn into_typed(self) -> T {
         match self {
             Self::Typed(state) => state,
-            Self::View(view) => view.into(),
+            Self::Public(public) => public.into(),
         }
     }
 }

@@ -73,8 +73,8 @@ pub(super) fn may_be_served(path: &Path) -> bool {
     let shared = Path::new("/").join(path.strip_prefix("/var").unwrap_or(path));
     let paths = [shared, Path::new(SERVICE_DIRECTORY).join(name)];
     let sockets = String::from_utf8_lossy(&sockets);
-    let mut bound = paths.into_iter().flat_map(|path| [bind_path(&path), path]);
-    bound.any(|path| sockets.contains(&format!("{}\n", path.display())))
+    let mut bound_paths = paths.into_iter().flat_map(|path| [bind_path(&path), path]);
+    bound_paths.any(|path| sockets.contains(&format!("{}\n", path.display())))
 }
 
 /// Returns the path to which hushwire binds a socket, before it renames the file to `path`.

@@ -108,27 +108,31 @@ pub fn listen_for(interface: &str) -> Result<(SocketFile, UnixListener), BindErr
 /// # Errors
 /// The socket cannot be created, or another process listens on it.
 pub fn listen(path: &Path, directory_mode: u32) -> Result<(SocketFile, UnixListener), BindError> {
-    let system = |error| BindError::System(path.to_owned(), error);
+    let system_error = |error| BindError::System(path.to_owned(), error);
     let directory = path.parent().unwrap_or(Path::new("/"));
-    DirBuilder::new().recursive(true).mode(directory_mode).create(directory).map_err(system)?;
-    let lock = File::open(directory).map_err(system)?;
-    if lock.metadata().map_err(system)?.mode() & 0o022 != 0 {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(directory_mode)
+        .create(directory)
+        .map_err(system_error)?;
+    let lock = File::open(directory).map_err(system_error)?;
+    if lock.metadata().map_err(system_error)?.mode() & 0o022 != 0 {
         return Err(BindError::OpenDirectory(directory.to_owned()));
     }
     // Without the lock, two processes that start at the same time could replace each other's
     // socket.
-    flock(&lock, FlockOperation::LockExclusive).map_err(|error| system(error.into()))?;
+    flock(&lock, FlockOperation::LockExclusive).map_err(|error| system_error(error.into()))?;
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(system(error)),
+        Err(error) => return Err(system_error(error)),
         Ok(metadata) if !metadata.file_type().is_socket() => {
             return Err(BindError::NotASocket(path.to_owned()));
         }
         Ok(_) if is_served(path) => return Err(BindError::InUse(path.to_owned())),
         Ok(_) => {}
     }
-    let listener = bind_private(path).map_err(system)?;
-    Ok((SocketFile::of(path.to_owned()).map_err(system)?, listener))
+    let listener = bind_private(path).map_err(system_error)?;
+    Ok((SocketFile::of(path.to_owned()).map_err(system_error)?, listener))
 }
 
 /// Returns true if a process listens on the control socket of an interface. Does not wait for that
@@ -142,8 +146,8 @@ pub fn is_served_for(interface: &str) -> bool {
 /// The socket is bound to a temporary name, and renamed once it listens, because `wg` deletes a
 /// socket on which nobody listens.
 fn bind_private(path: &Path) -> io::Result<UnixListener> {
-    let new = bind_path(path);
-    match fs::remove_file(&new) {
+    let temporary_path = bind_path(path);
+    match fs::remove_file(&temporary_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
@@ -152,9 +156,9 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
     // Set the mode before `bind`, which copies it to the file. Changing the umask instead would
     // affect the files of all threads.
     fchmod(&socket, Mode::RUSR | Mode::WUSR)?;
-    bind(&socket, &SocketAddrUnix::new(&new)?)?;
+    bind(&socket, &SocketAddrUnix::new(&temporary_path)?)?;
     listen_on(&socket, 128)?;
-    fs::rename(&new, path)?;
+    fs::rename(&temporary_path, path)?;
     Ok(UnixListener::from(socket))
 }
 

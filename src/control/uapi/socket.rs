@@ -71,15 +71,15 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
         let request = match timeout(REQUEST_TIMEOUT, reader.request(&mut stream)).await {
             Ok(Some(request)) => request,
             Err(_) if reader.parser.is_in_request() => {
-                reader.ended = true;
+                reader.is_input_finished = true;
                 Err(Errno::Protocol)
             }
             Ok(None) | Err(_) => return,
         };
-        // `_sent` is dropped after the reply was sent, which closes `is_sent`.
-        let (_sent, is_sent) = oneshot::channel();
+        // `_reply_guard` is dropped after the reply was sent, which closes `reply_sent`.
+        let (_reply_guard, reply_sent) = oneshot::channel();
         let reply = match request {
-            Ok(request) => ask_typed(&calls, request, is_sent).await,
+            Ok(request) => ask_typed(&calls, request, reply_sent).await,
             Err(errno) => Reply::Refused(errno).into(),
         };
         if let TypedReply::Plain(Reply::Refused(errno)) = reply {
@@ -91,7 +91,7 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
             stream.write_all(trailer.as_bytes()).await
         };
         match timeout(REPLY_TIMEOUT, send).await {
-            Ok(Ok(())) if !reader.ended => {}
+            Ok(Ok(())) if !reader.is_input_finished => {}
             _ => return,
         }
     }
@@ -101,13 +101,13 @@ async fn serve_client(mut stream: UnixStream, calls: mpsc::Sender<TypedCall>) {
 pub(crate) async fn ask_typed(
     calls: &mpsc::Sender<TypedCall>,
     request: Request,
-    sent: oneshot::Receiver<()>,
+    reply_sent: oneshot::Receiver<()>,
 ) -> TypedReply {
-    let (reply, answer) = oneshot::channel();
-    if calls.send(TypedCall { request, reply, sent }).await.is_err() {
+    let (reply, reply_receiver) = oneshot::channel();
+    if calls.send(TypedCall { request, reply, sent: reply_sent }).await.is_err() {
         return Reply::Refused(Errno::Io).into();
     }
-    answer.await.unwrap_or(Reply::Refused(Errno::Io).into())
+    reply_receiver.await.unwrap_or(Reply::Refused(Errno::Io).into())
 }
 
 /// Splits the bytes of a client into lines. The buffer never grows and is wiped, because lines can
@@ -116,13 +116,13 @@ struct RequestReader {
     parser: Parser,
     buffer: Zeroizing<Vec<u8>>,
     /// The number of received bytes in the buffer.
-    filled: usize,
+    filled_len: usize,
     /// The size of the current request, in bytes.
-    size: usize,
+    request_len: usize,
     /// True while the rest of a line that is longer than the buffer is being skipped.
-    overlong: bool,
+    is_skipping_long_line: bool,
     /// True if no further request can follow.
-    ended: bool,
+    is_input_finished: bool,
 }
 
 impl RequestReader {
@@ -130,10 +130,10 @@ impl RequestReader {
         Self {
             parser: Parser::new(zone_index),
             buffer: Zeroizing::new(vec![0; LINE_LIMIT]),
-            filled: 0,
-            size: 0,
-            overlong: false,
-            ended: false,
+            filled_len: 0,
+            request_len: 0,
+            is_skipping_long_line: false,
+            is_input_finished: false,
         }
     }
 
@@ -142,24 +142,24 @@ impl RequestReader {
     async fn request(&mut self, stream: &mut UnixStream) -> Option<Result<Request, Errno>> {
         loop {
             if let Some(request) = self.parse_lines() {
-                self.size = 0;
+                self.request_len = 0;
                 return Some(request);
             }
-            if self.size > REQUEST_LIMIT {
-                self.ended = true;
+            if self.request_len > REQUEST_LIMIT {
+                self.is_input_finished = true;
                 return Some(Err(Errno::Invalid));
             }
-            let free = self.buffer.get_mut(self.filled..).unwrap_or_default();
+            let free = self.buffer.get_mut(self.filled_len..).unwrap_or_default();
             match stream.read(free).await {
-                Ok(0) | Err(_) if self.ended => return None,
+                Ok(0) | Err(_) if self.is_input_finished => return None,
                 Ok(0) | Err(_) => {
-                    self.ended = true;
-                    let is_incomplete = self.parser.is_in_request() || self.filled > 0;
+                    self.is_input_finished = true;
+                    let is_incomplete = self.parser.is_in_request() || self.filled_len > 0;
                     return is_incomplete.then_some(Err(Errno::Protocol));
                 }
                 Ok(count) => {
-                    self.filled += count;
-                    self.size += count;
+                    self.filled_len += count;
+                    self.request_len += count;
                 }
             }
         }
@@ -168,25 +168,25 @@ impl RequestReader {
     /// Parses complete lines up to the end of a request, and moves the remaining bytes to the front
     /// of the buffer.
     fn parse_lines(&mut self) -> Option<Result<Request, Errno>> {
-        let mut rest = self.buffer.get(..self.filled).unwrap_or_default();
+        let mut rest = self.buffer.get(..self.filled_len).unwrap_or_default();
         let mut request = None;
         while request.is_none()
             && let Some(end) = rest.iter().position(|&byte| byte == b'\n')
             && let Some((line, [_, after @ ..])) = rest.split_at_checked(end)
         {
-            if !std::mem::take(&mut self.overlong) {
+            if !std::mem::take(&mut self.is_skipping_long_line) {
                 request = self.parser.line(line);
             }
             rest = after;
         }
         if request.is_none() && rest.len() == LINE_LIMIT {
             self.parser.fail(Errno::Invalid);
-            self.overlong = true;
+            self.is_skipping_long_line = true;
             rest = &[];
         }
         let left = rest.len();
-        self.buffer.copy_within(self.filled - left..self.filled, 0);
-        self.filled = left;
+        self.buffer.copy_within(self.filled_len - left..self.filled_len, 0);
+        self.filled_len = left;
         request
     }
 }

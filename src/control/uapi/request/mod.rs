@@ -104,7 +104,7 @@ impl Parser {
         if line.is_empty() {
             return Some(self.finish());
         }
-        if let Err(errno) = self.key_value(line) {
+        if let Err(errno) = self.parse_key_value(line) {
             self.fail(errno);
         }
         None
@@ -135,7 +135,7 @@ impl Parser {
         }
     }
 
-    fn key_value(&mut self, line: &[u8]) -> Result<(), Errno> {
+    fn parse_key_value(&mut self, line: &[u8]) -> Result<(), Errno> {
         let line = std::str::from_utf8(line).map_err(|_| Errno::Protocol)?;
         let (key, value) = line.split_once('=').ok_or(Errno::Protocol)?;
         match &mut self.state {
@@ -154,7 +154,7 @@ impl Parser {
                 };
                 Ok(())
             }
-            State::Set(settings) => settings.key_value(key, value, self.zone_index),
+            State::Set(settings) => settings.parse_key_value(key, value, self.zone_index),
             // These requests have a single line.
             State::Get | State::Status | State::Cluster | State::Outages(..) | State::Reload => {
                 Err(Errno::Invalid)
@@ -179,7 +179,12 @@ struct PeerSection {
 }
 
 impl Settings {
-    fn key_value(&mut self, key: &str, value: &str, zone_index: ZoneIndex) -> Result<(), Errno> {
+    fn parse_key_value(
+        &mut self,
+        key: &str,
+        value: &str,
+        zone_index: ZoneIndex,
+    ) -> Result<(), Errno> {
         if key == "public_key" {
             let public_key = PublicKey::from_hex(value).map_err(|_| Errno::Invalid)?;
             self.end_peer();
@@ -187,7 +192,7 @@ impl Settings {
             return Ok(());
         }
         match &mut self.peer {
-            Some(peer) => peer.key_value(key, value, zone_index),
+            Some(peer) => peer.parse_key_value(key, value, zone_index),
             None => {
                 self.changes.push(device_change(key, value)?);
                 Ok(())
@@ -228,7 +233,12 @@ fn device_change(key: &str, value: &str) -> Result<Change, Errno> {
 }
 
 impl PeerSection {
-    fn key_value(&mut self, key: &str, value: &str, zone_index: ZoneIndex) -> Result<(), Errno> {
+    fn parse_key_value(
+        &mut self,
+        key: &str,
+        value: &str,
+        zone_index: ZoneIndex,
+    ) -> Result<(), Errno> {
         let change = &mut self.change;
         match key {
             "remove" => {
