@@ -9,12 +9,12 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::parallel;
 
-static LIMIT: Mutex<Limit> = Mutex::new(Limit { timeout: None, hung: Vec::new() });
+static LIMIT: Mutex<Limit> = Mutex::new(Limit { timeout: None, hung_programs: Vec::new() });
 
 struct Limit {
     timeout: Option<Duration>,
     /// The programs that have timed out. They are not run again, so each can delay us only once.
-    hung: Vec<String>,
+    hung_programs: Vec<String>,
 }
 
 /// While this exists, every program that this process runs has a deadline.
@@ -33,13 +33,13 @@ impl TimeLimit {
 
 impl Drop for TimeLimit {
     fn drop(&mut self) {
-        *limit() = Limit { timeout: None, hung: Vec::new() };
+        *limit() = Limit { timeout: None, hung_programs: Vec::new() };
     }
 }
 
 /// Returns the programs that have exceeded the current [`TimeLimit`].
 pub(crate) fn hung_programs() -> Vec<String> {
-    limit().hung.clone()
+    limit().hung_programs.clone()
 }
 
 /// Runs a program, and returns its output. The error includes the command and its error message.
@@ -64,7 +64,7 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> io::Result<Output> {
         ("timeout", [_, wrapped, ..]) => wrapped,
         _ => program,
     };
-    if limit().hung.iter().any(|hung| hung == name) {
+    if limit().hung_programs.iter().any(|hung| hung == name) {
         return Err(io::ErrorKind::TimedOut.into());
     }
 
@@ -73,9 +73,9 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> io::Result<Output> {
     parallel::within(timeout, || child.wait_with_output()).unwrap_or_else(|| {
         // Ignore the error: the program may have exited just now.
         let _ = kill_process(pid, Signal::TERM);
-        let hung = &mut limit().hung;
-        if hung.iter().all(|hung| hung != name) {
-            hung.push(name.to_owned());
+        let hung_programs = &mut limit().hung_programs;
+        if hung_programs.iter().all(|hung| hung != name) {
+            hung_programs.push(name.to_owned());
         }
         Err(io::ErrorKind::TimedOut.into())
     })

@@ -17,7 +17,7 @@ use super::checked;
 
 /// The descriptor numbers that already have an owner. A second owner would close the descriptor
 /// while the first still uses it.
-static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
+static TAKEN_DESCRIPTORS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
 /// Returns the owner of an inherited descriptor, and sets close-on-exec.
 ///
@@ -31,7 +31,8 @@ static TAKEN: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 /// Fails if the descriptor is not open, is a standard one, or was taken before.
 #[doc(hidden)]
 pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
-    let mut taken = TAKEN.lock().map_err(|_| io::Error::other("descriptor list poisoned"))?;
+    let mut taken =
+        TAKEN_DESCRIPTORS.lock().map_err(|_| io::Error::other("descriptor list poisoned"))?;
     if number <= libc::STDERR_FILENO || taken.contains(&number) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,

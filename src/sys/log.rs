@@ -85,26 +85,26 @@ struct Log {
     stderr: OwnedFd,
     /// The pipe or terminal of `stderr`, reopened in non-blocking mode; `None` without permission
     /// to open it.
-    nonblocking: Option<OwnedFd>,
+    nonblocking_stderr: Option<OwnedFd>,
     buffer: Vec<u8>,
     /// The number of lines that were dropped after the buffered ones.
-    lost: u64,
+    dropped_lines: u64,
 }
 
 impl Log {
     fn new(stderr: OwnedFd) -> Self {
         let may_block = |kind| matches!(kind, FileType::Fifo | FileType::CharacterDevice);
         let kind = rustix::fs::fstat(&stderr).map(|stat| FileType::from_raw_mode(stat.st_mode));
-        let nonblocking =
+        let nonblocking_stderr =
             kind.is_ok_and(may_block).then(|| reopen_nonblocking(&stderr).ok()).flatten();
-        Self { stderr, nonblocking, buffer: Vec::new(), lost: 0 }
+        Self { stderr, nonblocking_stderr, buffer: Vec::new(), dropped_lines: 0 }
     }
 
     fn write_line(&mut self, line: &[u8]) {
         self.write_buffered();
         let is_full = !self.buffer.is_empty() && self.buffer.len() + line.len() > MAX_BUFFERED;
-        if is_full || self.lost > 0 {
-            self.lost += 1;
+        if is_full || self.dropped_lines > 0 {
+            self.dropped_lines += 1;
             return;
         }
         self.buffer.extend(line);
@@ -122,11 +122,11 @@ impl Log {
                     Err(_) => self.buffer.clear(),
                 }
             }
-            match std::mem::take(&mut self.lost) {
+            match std::mem::take(&mut self.dropped_lines) {
                 0 => return,
-                lost => {
+                dropped_lines => {
                     let line = "log lines were dropped because the log was not being read";
-                    let line = format!("{lost} {line}\n");
+                    let line = format!("{dropped_lines} {line}\n");
                     self.buffer = journal::with_priority(Level::WARN, &line).as_bytes().into();
                 }
             }
@@ -145,7 +145,7 @@ impl Log {
             return Err(Errno::AGAIN);
         }
         let bytes = bytes.get(..MAX_WRITE_LEN).unwrap_or(bytes);
-        rustix::io::write(self.nonblocking.as_ref().unwrap_or(&self.stderr), bytes)
+        rustix::io::write(self.nonblocking_stderr.as_ref().unwrap_or(&self.stderr), bytes)
     }
 
     /// Waits up to `limit` for standard error to become writable. Returns false on a timeout.
@@ -171,12 +171,12 @@ mod tests {
     fn log_without_a_reader(stderr: OwnedFd, mut reader: impl Read + Send) {
         let flags = rustix::fs::fcntl_getfl(&stderr).unwrap();
         let mut log = Log::new(stderr);
-        let (mut expected, mut lost) = (String::new(), 0);
+        let (mut expected, mut dropped_lines) = (String::new(), 0);
         for number in 0.. {
             let line = format!("line {number}\n");
             log.write_line(line.as_bytes());
-            match std::mem::replace(&mut lost, log.lost) {
-                _ if lost == 0 => expected += &line,
+            match std::mem::replace(&mut dropped_lines, log.dropped_lines) {
+                _ if dropped_lines == 0 => expected += &line,
                 2 => break,
                 _ => {}
             }

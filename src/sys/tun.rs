@@ -119,7 +119,7 @@ impl Tun {
         rustix::io::ioctl_fionbio(&fd, true)?;
         rustix::io::fcntl_setfd(&fd, FdFlags::CLOEXEC)?;
         let has_vnet_header = flags & libc::IFF_VNET_HDR != 0;
-        let offload = if has_vnet_header { offload(fd.as_fd())? } else { Offload::None };
+        let offload = if has_vnet_header { enable_offloads(fd.as_fd())? } else { Offload::None };
         Ok(Self { fd, name, has_vnet_header, offload })
     }
 
@@ -239,7 +239,7 @@ fn claim_with(device: BorrowedFd<'_>, name: &str, flags: libc::c_int) -> io::Res
 /// The kernel rejects the whole request if it lacks one feature, so this tries the larger set
 /// first. UDP offload needs Linux 6.2. A sandboxed kernel may have no offload at all, which is not
 /// an error.
-fn offload(fd: BorrowedFd<'_>) -> io::Result<Offload> {
+fn enable_offloads(fd: BorrowedFd<'_>) -> io::Result<Offload> {
     let length = VnetHeader::LEN as libc::c_int;
     // SAFETY: TUNSETVNETHDRSZ reads one int, which outlives the call; the descriptor is open.
     checked(unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETVNETHDRSZ, &raw const length) })?;

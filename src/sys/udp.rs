@@ -396,7 +396,7 @@ fn is_segmentation_error(error: &io::Error) -> bool {
 /// the parent opens the marked sockets for the worker.
 #[derive(Debug, Default)]
 pub struct Paths {
-    marked: Vec<UdpSocket>,
+    marked_sockets: Vec<UdpSocket>,
 }
 
 impl Paths {
@@ -404,17 +404,17 @@ impl Paths {
     /// demand.
     pub fn open(fwmark: u32) -> Self {
         let families = [Family::V4, Family::V6].into_iter().filter(|_| fwmark != 0);
-        Self { marked: families.filter_map(|family| probe(family, fwmark).ok()).collect() }
+        Self { marked_sockets: families.filter_map(|family| probe(family, fwmark).ok()).collect() }
     }
 
     /// Wraps the sockets of [`Paths::open`].
     pub fn from_sockets(sockets: Vec<OwnedFd>) -> Self {
-        Self { marked: sockets.into_iter().map(UdpSocket::from).collect() }
+        Self { marked_sockets: sockets.into_iter().map(UdpSocket::from).collect() }
     }
 
     /// Returns the sockets, to be passed to another process.
     pub fn fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.marked.iter().map(AsFd::as_fd)
+        self.marked_sockets.iter().map(AsFd::as_fd)
     }
 
     /// Returns the kernel's path MTU to an address, in bytes including the IP header. No packet is
@@ -427,7 +427,7 @@ impl Paths {
         let is_of_family = |socket: &&UdpSocket| {
             socket.local_addr().is_ok_and(|local| local.is_ipv4() == to.is_ipv4())
         };
-        match self.marked.iter().find(is_of_family) {
+        match self.marked_sockets.iter().find(is_of_family) {
             Some(socket) => query_path_mtu(socket, to),
             None => query_path_mtu(&probe(Family::of(&to), 0)?, to),
         }

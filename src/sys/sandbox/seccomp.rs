@@ -268,8 +268,8 @@ fn compile(rules: &[Rule], allow_list: Option<&[c_long]>) -> Vec<sock_filter> {
     let jump = |test, value, if_true, if_false| {
         instruction(libc::BPF_JMP | test | libc::BPF_K, value, if_true, if_false)
     };
-    let end = |action| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
-    let deny = end(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32);
+    let return_action = |action| instruction(libc::BPF_RET | libc::BPF_K, action, 0, 0);
+    let deny = return_action(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32);
 
     let mut program = vec![load(ARCH), jump(libc::BPF_JEQ, ARCHITECTURE, 1, 0), deny, load(NUMBER)];
     if cfg!(target_arch = "arm") {
@@ -293,7 +293,7 @@ fn compile(rules: &[Rule], allow_list: Option<&[c_long]>) -> Vec<sock_filter> {
         program.push(jump(libc::BPF_JEQ, *call as u32, 0, block.len() as u8));
         program.extend(block);
     }
-    let allow = end(libc::SECCOMP_RET_ALLOW);
+    let allow = return_action(libc::SECCOMP_RET_ALLOW);
     for call in allow_list.unwrap_or_default() {
         program.extend([jump(libc::BPF_JEQ, *call as u32, 0, 1), allow]);
     }

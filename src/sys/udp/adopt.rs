@@ -32,12 +32,12 @@ impl Udp {
             let [v4, v6] = &mut found;
             let slot = if family == Family::V4 { v4 } else { v6 };
             if slot.replace(socket).is_some() {
-                return Err(unsuitable(format!("a second socket of {family}")));
+                return Err(unsuitable_error(format!("a second socket of {family}")));
             }
         }
         let [v4, v6] = found;
         if v4.is_none() && v6.is_none() {
-            return Err(unsuitable("no socket was given"));
+            return Err(unsuitable_error("no socket was given"));
         }
         let or_open = |socket: Option<OwnedFd>, family| match socket {
             Some(socket) => Ok(Some(socket)),
@@ -52,24 +52,24 @@ fn check(socket: BorrowedFd<'_>, port: u16) -> io::Result<Family> {
     let family = match sockopt::socket_domain(socket)? {
         AddressFamily::INET => Family::V4,
         AddressFamily::INET6 => Family::V6,
-        _ => return Err(unsuitable("it is not an IP socket")),
+        _ => return Err(unsuitable_error("it is not an IP socket")),
     };
     let is_udp = sockopt::socket_type(socket)? == SocketType::DGRAM
         && sockopt::socket_protocol(socket)? == Some(ipproto::UDP);
     if !is_udp {
-        return Err(unsuitable("it is not a UDP socket"));
+        return Err(unsuitable_error("it is not a UDP socket"));
     }
     let (bound, wanted) = (local_address(socket)?, family.any(port));
     if bound != wanted {
-        return Err(unsuitable(format!("it is bound to {bound}, not to {wanted}")));
+        return Err(unsuitable_error(format!("it is bound to {bound}, not to {wanted}")));
     }
     // A socket for both families would take the datagrams of the IPv4 socket.
     if family == Family::V6 && !sockopt::ipv6_v6only(socket)? {
-        return Err(unsuitable("it also receives IPv4"));
+        return Err(unsuitable_error("it also receives IPv4"));
     }
-    let ours = UdpSocket::bind(family.any(0))?;
-    if netns_cookie(socket)? != netns_cookie(ours.as_fd())? {
-        return Err(unsuitable("it is in another network namespace"));
+    let own_socket = UdpSocket::bind(family.any(0))?;
+    if netns_cookie(socket)? != netns_cookie(own_socket.as_fd())? {
+        return Err(unsuitable_error("it is in another network namespace"));
     }
     Ok(family)
 }
@@ -91,6 +91,6 @@ fn netns_cookie(socket: BorrowedFd<'_>) -> io::Result<Option<u64>> {
     }
 }
 
-fn unsuitable(reason: impl Into<String>) -> io::Error {
+fn unsuitable_error(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, reason.into())
 }
