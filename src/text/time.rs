@@ -25,12 +25,12 @@ const ABBREVIATIONS: &[(&str, i32)] = &[
     ("HST", -600),
 ];
 
-const INVALID: &str = "cannot parse this as a time; write one such as
+const INVALID_TIME: &str = "cannot parse this as a time; write one such as
   03:12, yesterday 03:12, Dec 22 03:12:31, 2026-12-22 03:12:31 CET,
   2026-12-22T03:12:31Z, 1797909151 or now-2h";
 const AMBIGUOUS_DATE: &str = "the order of day and month is ambiguous; write 2026-12-22";
-const FUTURE: &str = "that time is in the future";
-const SKIPPED: &str = "that time was skipped by a change to daylight saving time";
+const FUTURE_TIME: &str = "that time is in the future";
+const SKIPPED_TIME: &str = "that time was skipped by a change to daylight saving time";
 
 /// A time as a user has written it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +54,8 @@ pub(crate) enum Day {
 /// seconds.
 pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclusive<u64>, String> {
     let (time, zone_name) = TimeArg::parse(text)?;
-    let named = zone_name.map(|name| named_zone(name, now, local)).transpose()?;
-    let at = time.resolve(now, named.as_ref().unwrap_or(local))?;
+    let given_zone = zone_name.map(|name| named_zone(name, now, local)).transpose()?;
+    let at = time.resolve(now, given_zone.as_ref().unwrap_or(local))?;
     let is_minute = matches!(time, TimeArg::Civil { has_seconds: false, .. });
     Ok(at..=if is_minute { at + 59 } else { at })
 }
@@ -127,11 +127,11 @@ impl TimeArg {
             fields.add(word).ok_or(if is_ambiguous_date(word) {
                 AMBIGUOUS_DATE
             } else {
-                INVALID
+                INVALID_TIME
             })?;
         }
         let zone_name = fields.zone_name.filter(|_| fields.offset.is_none());
-        Ok((fields.finish().ok_or(INVALID)?, zone_name))
+        Ok((fields.finish().ok_or(INVALID_TIME)?, zone_name))
     }
 
     /// Returns the Unix time. A time without an offset is interpreted in `zone`.
@@ -167,9 +167,9 @@ impl TimeArg {
             }
         };
         match candidates.iter().filter(|at| **at <= now).max() {
-            Some(at) => u64::try_from(*at).map_err(|_| INVALID),
-            None if candidates.is_empty() => Err(SKIPPED),
-            None => Err(FUTURE),
+            Some(at) => u64::try_from(*at).map_err(|_| INVALID_TIME),
+            None if candidates.is_empty() => Err(SKIPPED_TIME),
+            None => Err(FUTURE_TIME),
         }
         .map_err(str::to_owned)
     }
@@ -181,11 +181,12 @@ fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String
     // standard time and its daylight saving time.
     let seasons = (0..4).map(|quarter| timestamp(now.cast_signed() - quarter * 91 * DAY));
     let mut infos = seasons.map(|at| local.to_offset_info(at));
-    let own =
+    let local_offset =
         infos.find(|info| info.abbreviation().eq_ignore_ascii_case(name)).map(|info| info.offset());
-    let common = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-    let common = common.and_then(|&(_, minutes)| Offset::from_seconds(minutes * 60).ok());
-    match own.or(common) {
+    let common_offset = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+    let common_offset =
+        common_offset.and_then(|&(_, minutes)| Offset::from_seconds(minutes * 60).ok());
+    match local_offset.or(common_offset) {
         Some(offset) => Ok(TimeZone::fixed(offset)),
         None => TimeZone::get(name).map_err(|_| {
             format!(
@@ -468,11 +469,11 @@ mod tests {
             "1969-12-31 03:12", "now-99999d",
         ];
         for text in invalid {
-            assert_eq!(read(text, NOW), INVALID, "{text}");
+            assert_eq!(read(text, NOW), INVALID_TIME, "{text}");
         }
         assert_eq!(read("03/04/2026 03:12", NOW), AMBIGUOUS_DATE);
-        assert_eq!(read("today 23:31", NOW), FUTURE);
-        assert_eq!(read("2027-01-01 00:00", NOW), FUTURE);
+        assert_eq!(read("today 23:31", NOW), FUTURE_TIME);
+        assert_eq!(read("2027-01-01 00:00", NOW), FUTURE_TIME);
         assert!(read("03:12 IST", NOW).contains("\"IST\" is unknown or ambiguous"));
         let india = TimeZone::posix("IST-5:30").unwrap();
         assert_eq!(
@@ -483,7 +484,7 @@ mod tests {
 
     #[test]
     fn daylight_saving_time_skips_an_hour_or_repeats_it() {
-        assert_eq!(read("2026-03-29 02:30", NOW), SKIPPED);
+        assert_eq!(read("2026-03-29 02:30", NOW), SKIPPED_TIME);
         // On the evening of the day that skipped 02:30, the most recent 02:30 was a day earlier.
         assert_eq!(read("02:30", 1_774_810_000), "2026-03-28 01:30:00");
         assert_eq!(read("03:12", 1_774_810_000), "2026-03-29 01:12:00");
