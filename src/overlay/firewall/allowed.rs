@@ -1,9 +1,9 @@
 //! The firewall rules for packets through the interface. They accept the traffic that `[filter]`
 //! allows, and its replies.
 //!
-//! `allowed_ips` can also contain a subnet behind a machine. Its hosts may reply but never
-//! initiate, so that none of them can join the cluster. Gossip passes only between overlay
-//! addresses.
+//! `allowed_ips` can also contain a subnet behind a machine. The hosts in such a subnet may reply
+//! but never initiate, so that none of them can join the cluster. Gossip passes only between
+//! overlay addresses.
 //!
 //! ```text
 //! chain ask     { oifgroup 9094 update @asked4 { ip daddr . udp dport . udp sport } accept
@@ -47,10 +47,12 @@ const ECHO_REPLIES: &IcmpTypes = &[(ICMP, 0..=0), (ICMP6, 129..=129)];
 /// Destination unreachable, packet too big, time exceeded and parameter problem.
 const ICMP_ERRORS: &IcmpTypes = &[(ICMP, 3..=3), (ICMP, 11..=12), (ICMP6, 1..=4)];
 
-/// `Rule::All`, spelled out for each protocol, so that rules for replies can be derived from it.
+/// `Rule::All` as one rule for each protocol. [`allow_replies`] needs this form, because it
+/// recognises replies differently for each protocol.
 const ALL_TRAFFIC: [Rule; 3] = [Rule::Icmp, Rule::Tcp(1..=u16::MAX), Rule::Udp(1..=u16::MAX)];
 
-/// How the table recognises the reply to a UDP request. Gossip does not depend on it.
+/// How the table recognises the reply to a UDP request. Gossip needs no such tracking, because it
+/// has the same port at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UdpReplies {
     /// By a dynamic set of recent requests. Linux before 5.4 refuses lookups in such a set.
@@ -85,14 +87,14 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     // `answers`: accepts only replies to allowed traffic.
     add_chain(table, overlay, "answers", |_| {}, allow_replies);
 
-    // `host`: returns for a packet from an overlay address. A packet from any other host in a
-    // subnet goes to `answers`, which accepts only replies.
+    // `host`: a packet from an overlay address returns to the calling chain. A packet from any
+    // other host in a subnet goes to `answers`, which accepts only replies.
     table.chain("host", None);
     table.rules_for(SADDR, overlay_addresses.clone(), RETURN);
     table.rule(&[], goto("answers"));
 
-    // `to_host`: returns for a packet to an overlay address, and drops gossip to a host in a
-    // subnet.
+    // `to_host`: a packet to an overlay address returns to the calling chain. A packet to any other
+    // host in a subnet is dropped if it is gossip.
     table.chain("to_host", None);
     table.rules_to(overlay_addresses, RETURN);
     table.rule(&[], jump("clear"));
@@ -101,7 +103,8 @@ fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
 /// Adds a chain with the rules of `[filter]`, and a further chain for each group of peers that has
 /// rules of its own.
 ///
-/// `add_first_rules` adds the rules that precede all others.
+/// `add_first_rules` adds the rules at the top of the main chain. `add_rules` turns a list of
+/// allowed traffic into firewall rules, and is called once for each chain.
 fn add_chain(
     table: &mut Table,
     overlay: &Overlay,
@@ -133,7 +136,7 @@ fn add_chain(
 fn add_request_chains(table: &mut Table, group: &[u8], replies: UdpReplies) {
     let is_outgoing = is(OIFGROUP, group);
 
-    // `ask`: accepts a UDP request, and remembers one that leaves through the tunnel.
+    // `ask`: accepts a UDP request, and remembers the request if it leaves through the tunnel.
     table.chain("ask", None);
     if replies == UdpReplies::Set {
         table.flow_sets(REQUEST_SET, REPLY_TIMEOUT);
@@ -166,7 +169,8 @@ fn allow(table: &mut Table, rules: Option<&[Rule]>, overlay: &Overlay) {
         match rule {
             Rule::All => {
                 if !overlay.networks.is_empty() {
-                    // Track requests, because hosts in these subnets may only reply.
+                    // Remember outgoing UDP requests although all traffic is allowed. A host in a
+                    // subnet behind a machine may only reply, and its reply must match a request.
                     allow_udp(table, &(1..=u16::MAX), &overlay.gossip_ports);
                 }
                 table.rule(&[], ACCEPT);
@@ -226,7 +230,8 @@ fn allow_udp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
     table.rule(&[is(L4PROTO, &[UDP as u8]), is_port_in(SPORT, ports)], jump("answer"));
 }
 
-/// Accepts ICMP errors, which path MTU discovery always needs.
+/// Accepts ICMP errors and IPv6 fragments, whatever `[filter]` says. Path MTU discovery needs the
+/// ICMP errors.
 fn allow_errors_and_fragments(table: &mut Table) {
     allow_icmp(table, ICMP_ERRORS);
     // Accept all IPv6 fragments after the first. They have no ports to check, and cannot be

@@ -62,7 +62,7 @@ pub(super) struct Features {
 }
 
 impl Features {
-    /// Returns all combinations, the best first.
+    /// Returns all combinations of features, in the order in which to try them: the best first.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let expressions = [(true, true), (false, true), (true, false), (false, false)];
         expressions.into_iter().flat_map(|(has_fib, can_reject)| {
@@ -77,8 +77,8 @@ impl Features {
 
 /// Returns the table for `overlay`.
 ///
-/// Without `fib` expressions, the rules cannot tell that another interface has an overlay address
-/// too, and block that address there as well.
+/// If another interface has an overlay address too, only a `fib` expression can detect that. On a
+/// kernel without `fib`, the rules therefore block the address on that interface as well.
 pub(super) fn table(
     name: &str,
     overlay: &Overlay,
@@ -127,8 +127,9 @@ fn closed_networks(overlay: &Overlay, interface_addresses: &[IpNet]) -> BTreeSet
     let mut closed_networks = overlay.closed.clone();
     closed_networks.extend(interface_addresses.iter().chain(&overlay.addresses).map(host_prefix));
 
-    // An overlay without addresses is installed before the machine's network is up. Block only the
-    // peers' single addresses then, because a routed subnet may turn out to be local.
+    // The firewall is installed without our own addresses before the machine's network is up. At
+    // that stage, block only the peers' single addresses: a routed subnet may turn out to be a
+    // local network.
     let is_up = !overlay.addresses.is_empty();
     closed_networks.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
     closed_networks
@@ -137,7 +138,7 @@ fn closed_networks(overlay: &Overlay, interface_addresses: &[IpNet]) -> BTreeSet
 /// The inputs that several chains share.
 struct Builder<'a> {
     overlay: &'a Overlay,
-    /// The addresses that the interface has now, including former ones.
+    /// The addresses that the interface has now, including any that are no longer declared.
     interface_addresses: &'a [IpNet],
     features: Features,
     /// The interface's group, in the byte order in which a rule compares it.
@@ -149,8 +150,8 @@ struct Builder<'a> {
 impl Builder<'_> {
     /// Adds the chains `enter` and `exit`, which check the packets of all other interfaces.
     ///
-    /// They drop instead of rejecting, because an ICMP error would quote the packet, perhaps
-    /// unencrypted.
+    /// These chains drop instead of rejecting, because an ICMP error quotes the rejected packet and
+    /// might be sent unencrypted.
     fn add_other_interface_chains(&self, table: &mut Table) {
         let Self { overlay, interface_addresses, own_addresses, closed_networks, .. } = self;
         let has_fib = self.features.has_fib;
@@ -176,20 +177,21 @@ impl Builder<'_> {
         table.rules_to(overlay.routes.iter().copied().filter(is_single), ACCEPT);
 
         // `enter`: checks a packet that arrives on another interface. A packet for an overlay
-        // address passes if it is not gossip and that interface has the address too.
+        // address passes if it is not gossip and the interface on which it arrived has that address
+        // too.
         table.chain("enter", None);
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
         if has_fib {
             table.rule(&[is(DADDR_OF_IIF, &local)], ACCEPT);
         }
-        // Also pass packets from a subnet behind this machine to a peer. The chain `forward` checks
-        // later that they are replies.
+        // Also pass packets from a subnet behind this machine to a peer. The chain `forward` later
+        // checks that these packets are replies.
         table.rules_for(SADDR, self.subnets_behind(), jump("onward"));
         table.rule(&[], DROP);
 
-        // `own`: drops a packet from our overlay address, unless it is not gossip and the outgoing
-        // interface has that address too.
+        // `own`: drops a packet from our overlay address. The packet is exempt if it is not gossip
+        // and the outgoing interface has the same address.
         table.chain("own", None);
         table.rule(&[], jump("clear"));
         if has_fib {
@@ -232,8 +234,8 @@ impl Builder<'_> {
         table.chain("deliver", Some(libc::NF_INET_LOCAL_IN));
         table.rule(&[is_not(IIFGROUP, group), is_not(IIF, LOOPBACK)], jump("enter"));
         table.rule(&[is_not(IIFGROUP, group)], ACCEPT);
-        // Peers may reach the overlay addresses and the subnets behind the machine, but none of its
-        // other addresses.
+        // Peers may reach the overlay addresses and the subnets behind the machine, but no other
+        // address of this machine.
         table.rules_to(own_addresses.iter().copied().chain(self.subnets_behind()), jump("gossip"));
         table.rule(&[counter(REFUSED_IN)], DROP);
     }
@@ -245,8 +247,9 @@ impl Builder<'_> {
         table.chain("inward", None);
         table.rules_to(self.subnets_behind(), jump("gossip"));
         table.rules_to(self.subnets_behind(), DROP);
-        // If Docker publishes the gossip port, it also forwards connections to our overlay address.
-        // Reset those, because a silent drop would be misdiagnosed as a host firewall.
+        // If a container publishes the gossip port, Docker's NAT also redirects connections to our
+        // overlay address, so they end up in this chain. Reset them, because a silent drop would be
+        // misdiagnosed as a host firewall.
         if self.features.can_reject {
             for port in &overlay.gossip_ports {
                 table.reset(&[is(L4PROTO, &[TCP as u8]), is(DPORT, &port.to_be_bytes())].concat());
@@ -271,9 +274,9 @@ impl Builder<'_> {
     fn add_outgoing_hook(&self, table: &mut Table) {
         let group = &self.group;
 
-        // `leave`: the postrouting hook, unrelated to the leave message. Applies `exit` to other
-        // interfaces, and `gossip` to ours. The output hook would be too early, because a firewall
-        // mark can still reroute a packet after it.
+        // `leave`: the postrouting hook, unrelated to the leave message. Sends packets on other
+        // interfaces to `exit`, and packets into the tunnel to `gossip`. The output hook would be
+        // too early, because a firewall mark can still reroute a packet after that hook.
         table.chain("leave", Some(libc::NF_INET_POST_ROUTING));
         table.rule(&[is_not(OIFGROUP, group), is_not(OIF, LOOPBACK)], jump("exit"));
         table.rule(&[is_not(OIFGROUP, group)], ACCEPT);

@@ -33,7 +33,8 @@ pub(crate) struct Egress<'a> {
     /// The addresses and subnets that may be reached only through the interface.
     pub(crate) closed_networks: &'a BTreeSet<IpNet>,
     pub(crate) strict_rules: Option<&'a Confined>,
-    /// False if the kernel has no `reject` expression. The packets are then dropped.
+    /// False if the kernel has no `reject` expression. Packets are then dropped instead of
+    /// rejected.
     pub(crate) can_reject: bool,
 }
 

@@ -1,11 +1,12 @@
 //! The firewall rules that let Alertmanager start quickly while hushwire is not running. Without
 //! them, Alertmanager's join would wait 10 s for the connection to each peer.
 //!
-//! A running worker resets the unanswered connections of a join itself. If the interface is
-//! missing, the table resets them at once. If the interface exists but no process reads it, the
-//! table resets them when a timer expires. The launcher starts that timer, and a running daemon
-//! cancels it. The timer cannot tell a slow daemon from a dead one, so it is used only for an
-//! Alertmanager that retries its join each second.
+//! A running worker itself resets the unanswered connections of a join. Without a worker, the
+//! firewall table must do so. If the interface is missing, the table resets the connections at
+//! once. If the interface exists but no process reads it, the table resets them when a timer
+//! expires. The launcher starts that timer, and a running daemon cancels it. The timer cannot tell
+//! a slow daemon from a dead one, so the launcher starts it only for an Alertmanager that retries
+//! its join each second.
 //!
 //! ```text
 //! chain signal    { "starting" update @starting, @patient for 2.9 s
@@ -30,16 +31,17 @@ use super::nftables::{
 };
 use super::probe::{UDP_HEADER_LEN, encode};
 
-/// How long a starting member's SYNs pass before the table resets them, so that peers that boot
-/// together can come up. The period ends just before 3 s, when every Linux version retransmits a
-/// SYN.
+/// How long the table lets a starting member's SYNs pass before it resets them. This gives peers
+/// that boot at the same time a chance to come up. The period ends just before 3 s, when every
+/// Linux version retransmits a SYN, so that this retransmission gets the reset.
 const GRACE_PERIOD: Duration = Duration::from_millis(2900);
 /// How long after a signal the table treats the member as starting.
 const START_TIMEOUT: Duration = Duration::from_secs(7);
 /// The priority of the chain `dial`: after connection tracking. Otherwise connection tracking would
 /// mark our reset as invalid, and a host firewall might drop it.
 const PRIORITY: i32 = libc::NF_IP_PRI_CONNTRACK + 10;
-/// The length of the word that precedes the member's address in a signal.
+/// The length of a signal's mark (`starting` or `watching`), which precedes the member's address in
+/// the datagram.
 const MARK_LEN: usize = 8;
 
 /// A message to the table about a member's start.
@@ -47,13 +49,14 @@ const MARK_LEN: usize = 8;
 pub(crate) enum JoinSignal {
     /// The launcher is about to start the member.
     Starting,
-    /// The daemon has seen the member start, and will itself reset its unanswered connections.
+    /// The daemon has seen the member start, and will itself reset the member's unanswered
+    /// connections.
     Watching,
 }
 
 impl JoinSignal {
-    /// Sends the signal as a datagram on loopback, which the table of the member's overlay
-    /// consumes.
+    /// Sends the signal as a datagram on loopback. The firewall table that protects the member's
+    /// address acts on the datagram, and drops it.
     pub(crate) fn send(self, member: SocketAddr) {
         let datagram = [self.mark().as_slice(), &encode(member.ip())].concat();
 
@@ -81,7 +84,9 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.port_set("patient");
     }
 
-    // `signal`: consumes a `JoinSignal`, and starts its timers.
+    // `signal`: consumes a `JoinSignal`, and starts its timers. A timer is a set from which the
+    // gossip port expires: the port is in `starting` while the member starts, and in `patient`
+    // while the table must not reset the member's connections.
     table.chain("signal", None);
     for (signal, timers) in [
         (JoinSignal::Starting, &[("starting", START_TIMEOUT), ("patient", GRACE_PERIOD)][..]),
@@ -94,18 +99,18 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
         table.rule(&rule, DROP);
     }
 
-    // `no_tunnel`: resets a connection to a peer that is not routed through the interface. A
-    // connection from our overlay address is exempt: it was opened while the interface existed, and
-    // recovers by retransmission once the interface is back. Any other connection has a source
-    // address that the peer will never accept.
+    // `no_tunnel`: resets a connection to a peer if the connection is not routed through the
+    // interface. A connection from our overlay address is exempt: it was opened while the interface
+    // existed, and recovers by retransmission once the interface is back. Any other connection has
+    // a source address that the peer will never accept.
     table.chain("no_tunnel", None);
     table.rules_for(SADDR, egress.own_addresses.iter().copied(), ACCEPT);
     if egress.can_reject {
         table.reset(&tcp);
     }
 
-    // `unserved`: resets a starting member's SYN after the grace period, unless a daemon watches
-    // the join.
+    // `unserved`: resets a starting member's SYN after the grace period, unless the daemon has
+    // signalled that it will reset the member's connections itself.
     table.chain("unserved", None);
     if has_timer {
         table.rule(&[tcp.clone(), is_not_initial_syn()], ACCEPT);

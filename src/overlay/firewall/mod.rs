@@ -5,12 +5,12 @@
 //! missing or hushwire is not running.
 //!
 //! Another interface can have an overlay address too, through a misconfiguration or a network that
-//! was added later. On that interface the rules block only the gossip ports, so that the machine
-//! stays reachable. A neighbour cannot exploit this: the rules check which interface owns the
-//! address, whatever the packet claims.
+//! was added later. On that other interface the rules block only the gossip ports, so that the
+//! machine stays reachable. A neighbour cannot exploit this: the rules check which interface owns
+//! the address, whatever the packet claims.
 //!
 //! Operators save the entire ruleset with `nft list ruleset`, and restore it later. So `nft` must
-//! be able to load the table, and a restored table, which may be stale, is replaced at once.
+//! be able to load our table. A restored table may be outdated, so hushwire replaces it at once.
 //!
 //! This file installs the table and keeps it intact. [`chains`] has its rules.
 
@@ -47,10 +47,12 @@ const OLD_TABLE: &str = "hushwire";
 /// The prefix of the table names in version 0.2.
 const OLD_PREFIX: &str = "hushwire-";
 
-/// The maximum number of installation attempts while another program changes its own tables.
+/// The maximum number of attempts to install the table. An attempt is repeated if another program
+/// has changed any table at the same time.
 const MAX_INSTALL_ATTEMPTS: usize = 3;
 
-/// The two counters of packets through the interface that no rule allows.
+/// The counters of incoming and outgoing packets that were dropped on the interface because no rule
+/// allows them.
 const REFUSED_IN: &str = "refused_in";
 const REFUSED_OUT: &str = "refused_out";
 
@@ -69,7 +71,8 @@ pub struct Firewall {
 }
 
 impl Firewall {
-    /// Returns a firewall that is not installed, and therefore not intact.
+    /// Returns a firewall whose table is not installed yet. The first [`Self::correct`] installs
+    /// it.
     pub fn new(interface: &str) -> Self {
         Self {
             table: table_name(interface),
@@ -101,7 +104,8 @@ impl Firewall {
 
         let was_installed = self.installed_listing.is_some();
         let is_intact = match nftables::listing(kernel, &self.table) {
-            // Other programs are changing their tables continuously. The next call retries.
+            // The listing was interrupted repeatedly, because other programs keep changing their
+            // tables. The next call retries.
             Err(error) if was_installed && error.kind() == io::ErrorKind::Interrupted => {
                 self.generation = None;
                 return Ok(false);
@@ -121,7 +125,7 @@ impl Firewall {
         }
 
         // Delete stale tables last, so that no packet can leave unencrypted before our table is
-        // installed. After an error, the next call retries.
+        // installed. If that fails, forget the generation, so that the next call retries.
         if !matches!(stale::remove(kernel, overlay), Ok(true)) {
             self.generation = None;
         }
@@ -142,8 +146,8 @@ impl Firewall {
             let listing = nftables::listing(kernel, &self.table);
             let generation = nftables::generation(kernel)?;
 
-            // Keep the listing as the reference only if ours was the sole transaction. Otherwise it
-            // may already include another program's change.
+            // Later calls compare the table with this listing. Keep the listing only if no other
+            // transaction ran in between, or it might already include another program's change.
             if generation == generation_before.wrapping_add(1) {
                 self.installed_listing = Some(listing?);
                 self.generation = Some(generation);
@@ -153,7 +157,8 @@ impl Firewall {
         Ok(())
     }
 
-    /// Sets the rules of `strict`.
+    /// Declares the rules of `strict`, which the next correction installs. `None` turns `strict`
+    /// off.
     pub(super) fn confine(&mut self, strict_rules: Option<Confined>) {
         if self.strict_rules != strict_rules {
             self.strict_rules = strict_rules;
@@ -199,7 +204,8 @@ fn install_best(kernel: &Netlink, table: impl Fn(Features) -> Table) -> io::Resu
     result
 }
 
-/// Deletes the table of one interface, or of all. Returns the names of the tables.
+/// Deletes the table of `interface`, or all of hushwire's tables if `interface` is `None`. Returns
+/// the names of the deleted tables.
 ///
 /// `is_managed` returns true if a running hushwire would reinstall the table of an interface.
 ///
@@ -262,8 +268,8 @@ pub fn interface_of(table: &str) -> String {
     name.unwrap_or_default().replace("/e", "=").replace("/p", "+")
 }
 
-/// Returns the overlay addresses of this machine, or of all machines if its `[[peer]]` block is
-/// unknown.
+/// Returns the overlay addresses of this machine. If it is not yet known which `[[peer]]` block
+/// describes this machine, returns the addresses of all machines.
 pub fn own_addresses(overlay: &Overlay) -> Vec<IpNet> {
     if overlay.addresses.is_empty() {
         return overlay.routes.iter().copied().filter(is_single).collect();

@@ -26,7 +26,8 @@ const IPV6: u8 = libc::NFPROTO_IPV6 as u8;
 /// The register that passes a value from one expression to the next.
 const REGISTER: i32 = 1;
 
-/// The first 32-bit register, which aliases the start of [`REGISTER`]. The others follow it.
+/// The first of the 32-bit registers, which are numbered consecutively. It overlaps the start of
+/// [`REGISTER`].
 const FIRST_WORD: i32 = 8;
 
 /// `NFT_OBJECT_COUNTER`, the object type of a named counter.
@@ -63,7 +64,8 @@ const NFTA_FIB_F_DADDR: i32 = 0x2;
 const NFTA_FIB_F_IIF: i32 = 0x8;
 const NFTA_FIB_F_OIF: i32 = 0x10;
 
-/// A packet field: the expression that loads it, and the attributes that follow the register.
+/// A packet field: the name of the expression that loads it, and that expression's attributes after
+/// the destination register.
 pub type Field = (&'static str, &'static [i32]);
 pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
 pub const IIF: Field = ("meta", &[libc::NFT_META_IIF]);
@@ -129,7 +131,7 @@ impl Table {
         Self { name: text(name), chain: Vec::new(), messages: Vec::new() }
     }
 
-    /// Adds a counter. It keeps its count when the table is reinstalled.
+    /// Adds a counter, which keeps its count when the table is reinstalled.
     pub fn counter(&mut self, name: &str) {
         self.add(libc::NFT_MSG_NEWOBJ, &[&text(name), &number(COUNTER), &list(&[&[0; 8]])]);
     }
@@ -208,7 +210,8 @@ impl Table {
         [load_transport(offset, width), self.set(TYPE_INTEGER, width, values)].concat()
     }
 
-    /// Adds a set. Returns the expression that looks up the loaded value in it.
+    /// Adds a constant set of these elements. Returns the expression that matches if the set
+    /// contains the value in [`REGISTER`].
     fn set(&mut self, kind: i32, width: usize, elements: &[Vec<u8>]) -> Vec<u8> {
         // The kernel chooses the name.
         let name = b"__set%d\0";
@@ -216,8 +219,8 @@ impl Table {
         let flags = number(libc::NFT_SET_ANONYMOUS | libc::NFT_SET_CONSTANT);
         let kind = number(kind);
         let width = number(width as i32);
-        // With a size, the kernel chooses a fixed hash table, which is faster and has no garbage
-        // collector.
+        // If the size of the set is given, the kernel chooses a fixed hash table, which is faster
+        // and has no garbage collector.
         let size = list(&[&number(elements.len() as i32)]);
         self.add(libc::NFT_MSG_NEWSET, &[name, &flags, &kind, &width, &[], &[], &[], &size, &id]);
 
@@ -276,8 +279,9 @@ impl Table {
         let flush = nft_message(libc::NFT_MSG_DELRULE, 0, &[name]);
         let refill_batch = [&add[..], &flush, &self.messages].concat();
 
-        // Prefer refilling the table, which keeps its counters. That fails if another program has
-        // changed a chain's hook, so fall back to deleting and recreating the table.
+        // Prefer flushing the table and adding the rules again, which keeps the counters. That
+        // fails if another program has changed a chain's hook, so fall back to deleting and
+        // recreating the table.
         let ensure_exists = nft_message(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[name]);
         let recreate_batch = [&ensure_exists[..], &delete, &add, &self.messages].concat();
         commit(kernel, &refill_batch).or_else(|_| commit(kernel, &recreate_batch))
@@ -303,7 +307,7 @@ pub fn delete(kernel: &Netlink, table: &str) -> io::Result<()> {
     commit(kernel, &[add, delete].concat())
 }
 
-/// Returns the names of all tables of this family.
+/// Returns the names of all tables of the `inet` family.
 pub fn tables(kernel: &Netlink) -> io::Result<Vec<String>> {
     let all = request(kernel, &nft_message(libc::NFT_MSG_GETTABLE, libc::NLM_F_DUMP, &[]))?;
     Ok(all.iter().filter_map(|table| value(table, NFTA_TABLE_NAME)).map(parse_text).collect())
@@ -347,8 +351,8 @@ pub(super) fn transport_has(offset: usize, bytes: &[u8]) -> Vec<u8> {
     [load_transport(offset, bytes.len()), cmp(libc::NFT_CMP_EQ, bytes)].concat()
 }
 
-/// Returns the expressions that match a TCP segment with a header of this many words, followed by
-/// these bytes.
+/// Returns the expressions that match a TCP segment whose header has `header_words` 32-bit words,
+/// and whose data begin with `bytes`.
 pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
     [
         is(L4PROTO, &[libc::IPPROTO_TCP as u8]),
@@ -375,8 +379,8 @@ pub fn is_later_fragment() -> Vec<u8> {
     [is(NFPROTO, &[IPV6]), offset, and(&[0xff, 0xf8]), cmp(libc::NFT_CMP_NEQ, &[0, 0])].concat()
 }
 
-/// Returns the expressions that add a UDP packet's address and ports to a set. They match unless
-/// the set is full.
+/// Returns the expressions that add a UDP packet's address and ports to a set. If the set is full,
+/// the rule does not match.
 pub fn remember(set: &str, is_ipv6: bool, address: Address, ports: [Field; 2]) -> Vec<u8> {
     let set = text(&set_name(set, is_ipv6));
     let update = number(libc::NFT_DYNSET_OP_UPDATE);
@@ -528,7 +532,7 @@ impl Comparison {
         })
     }
 
-    /// Returns the constant if it has this length.
+    /// Returns the constant if it is `N` bytes long.
     pub(super) fn value<const N: usize>(&self) -> Option<[u8; N]> {
         self.constant.as_slice().try_into().ok()
     }
@@ -566,8 +570,8 @@ pub fn packets(kernel: &Netlink, table: &str, counter: &str) -> io::Result<u64> 
     Ok(u64::from_be_bytes(bytes_at(count, 0)?))
 }
 
-/// Sends a request. Returns the attributes of the responses without the header, which changes with
-/// each generation.
+/// Sends a request, and returns the attributes of each response. The `nfgenmsg` header is stripped,
+/// because it changes with each generation.
 fn request(kernel: &Netlink, messages: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let responses = kernel.request(messages).map_err(|error| match error.raw_os_error() {
         // A kernel without nf_tables does not know the request.

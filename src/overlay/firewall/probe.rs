@@ -21,7 +21,7 @@ pub(super) const UDP_HEADER_LEN: usize = 8;
 pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAddr>) {
     let addresses: Vec<_> = addresses.map(encode).collect();
 
-    // `probe`: an output hook that drops the datagram that `protects` sends, if it names a
+    // `probe`: an output hook that drops a probe datagram from [`protects`] if the datagram names a
     // protected address.
     table.chain("probe", Some(libc::NF_INET_LOCAL_OUT));
     if !addresses.is_empty() {
@@ -51,7 +51,7 @@ fn open_probe_socket() -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.connect(socket.local_addr()?)?;
     // First send a datagram that our table does not drop. If even that fails, another firewall is
-    // dropping datagrams, and a failed probe would prove nothing.
+    // dropping datagrams, and a dropped probe would not prove that our table exists.
     socket.send(MARK)?;
     Ok(socket)
 }

@@ -22,7 +22,8 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     for table in nftables::tables(kernel)?.iter().filter(|table| is_ours(table) || is_old(table)) {
         let name = interface_of(table);
         let is_stale = is_old(table) || blocks_overlay(kernel, table, overlay)?;
-        // Keep the table of another running hushwire, which would only reinstall it.
+        // Keep a table that belongs to another running hushwire, because that hushwire would only
+        // reinstall it.
         if is_stale && (name == overlay.interface || !uapi::is_served_for(&name)) {
             // Deleting can fail for a moment: an `nft` process that restores a table of version 0.2
             // owns that table until it exits.
@@ -32,7 +33,8 @@ pub fn remove(kernel: &Netlink, overlay: &Overlay) -> io::Result<bool> {
     Ok(all_deleted)
 }
 
-/// Returns true if a table blocks overlay addresses for an interface that is not in this namespace.
+/// Returns true if a table contains addresses of `overlay`, but belongs to another interface that
+/// is not up in this namespace.
 fn blocks_overlay(kernel: &Netlink, table: &str, overlay: &Overlay) -> io::Result<bool> {
     let name = interface_of(table);
     // An overlay without addresses only prepares the firewall for a later start. It has no traffic

@@ -2,9 +2,10 @@
 //! notification.
 //!
 //! A notification receiver can listen on any TCP port, including the gossip port. So a connection
-//! is refused only if its first bytes are gossip, or if Alertmanager is seen to listen on the port.
-//! UDP needs no such check, because no notification receiver uses UDP. A packet without an owning
-//! user, as from a closed socket, counts as Alertmanager's.
+//! is refused only if its first bytes are gossip, or if Alertmanager is known to listen on the
+//! address that it connects to. UDP needs no such check, because no notification receiver uses UDP.
+//! A packet that has no owning user, such as one from a closed socket, is treated as if
+//! Alertmanager had sent it.
 //!
 //! The rules apply only to the gossip port, because Loki, Mimir, Consul and Grafana begin their
 //! streams with the same bytes.
@@ -45,7 +46,7 @@ const SPARED_CHAIN: &str = "spared";
 ///
 /// The first signature is a compressed message, which Alertmanager always sends. The second is an
 /// uncompressed update, which it also accepts. Neither is valid UTF-8, so no text can match. A
-/// cluster label does not hide the signature, because it travels in an earlier segment.
+/// cluster label does not hide the signature, because the label is sent in an earlier TCP segment.
 const MEMBERLIST_SIGNATURES: [&[u8]; 2] = [b"\x09\x82\xa4Algo", b"\x08\x81\xaaUser"];
 /// The first bytes of a TLS server's handshake.
 const TLS_HANDSHAKE: &[u8] = b"\x16\x03\x03";
@@ -66,18 +67,19 @@ impl Users {
     }
 }
 
-/// The rules of `strict` in one network namespace. An unspecified address stands for all addresses.
+/// The rules of `strict` in one network namespace. In `exposed` and `foreign`, an unspecified
+/// address (`0.0.0.0` or `::`) stands for all addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Confined {
     pub(crate) users: Users,
-    /// The addresses outside the overlay at which an Alertmanager of these users listens on the
+    /// The addresses outside the overlay at which an Alertmanager of one of `users` listens on the
     /// gossip port.
     pub(crate) exposed: BTreeSet<IpAddr>,
-    /// The addresses at which other users listen on the gossip port.
+    /// The addresses at which users outside `users` listen on the gossip port.
     pub(crate) foreign: BTreeSet<IpAddr>,
-    /// True if TLS handshakes from the gossip port are refused too. This is set when a confined
-    /// user listens on that port in place of the member, as an Alertmanager that gossips over TLS
-    /// does.
+    /// True if TLS handshakes from the gossip port are refused too. This is set when one of `users`
+    /// listens on that port but is not recognized as the member, which is the case for an
+    /// Alertmanager that gossips over TLS.
     pub(crate) blocks_tls: bool,
 }
 
@@ -99,7 +101,7 @@ impl Confined {
         // `tls`: refuses a TCP segment that begins a TLS handshake.
         add_signatures(table, "tls", &[TLS_HANDSHAKE]);
 
-        // `strict_out`: refuses gossip that leaves outside every overlay.
+        // `strict_out`: refuses gossip that leaves by an interface that belongs to no hushwire.
         table.chain(OUTGOING_CHAIN, None);
         table.rule(&is_overlay_interface(OIFGROUP), ACCEPT);
         // Leave packets for overlay addresses to the other chains, which drop them silently. A
@@ -110,7 +112,7 @@ impl Confined {
         }
         if self.blocks_tls {
             // With --cluster.tls-config, Alertmanager accepts any client, and has no UDP socket by
-            // which we could recognize it. So refuse its side of the TLS handshake.
+            // which we could recognize it. So refuse the server's side of the TLS handshake.
             table.rule(&[tcp.clone(), has_port(SPORT)], jump("tls"));
         }
         for field in [DPORT, SPORT] {
@@ -123,9 +125,9 @@ impl Confined {
         table.rule(std::slice::from_ref(&udp), DROP);
         table.rule(&[], goto("refuse"));
 
-        // `strict_in`: refuses gossip that arrives outside every overlay. A rule cannot see which
-        // user will receive a datagram, so UDP is dropped unless another user is known to listen
-        // there.
+        // `strict_in`: refuses gossip that arrives on an interface that belongs to no hushwire. A
+        // rule cannot see which user will receive a datagram, so UDP is dropped unless another user
+        // is known to listen on the destination address.
         table.chain("strict_in", None);
         table.rule(&is_overlay_interface(IIFGROUP), ACCEPT);
         add_destinations(table, &self.exposed, goto("exposed"));
@@ -155,8 +157,8 @@ impl Confined {
             }
         }
 
-        // `refuse`: counts a packet that `spared` does not accept, and resets its connection or
-        // drops it.
+        // `refuse`: lets `spared` accept the packets of exempt users. Counts any other packet, and
+        // then resets its connection or drops it.
         table.chain("refuse", None);
         table.rule(&[], jump(SPARED_CHAIN));
         table.rule(&[counter(STRAY_COUNTER)], CONTINUE);
@@ -187,13 +189,16 @@ fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Ve
     }
 }
 
-/// Returns the expressions that match the interface of any hushwire: a group that is odd and has
-/// one of the bits 8 to 23. Our groups are odd 24-bit hashes, whereas operators use small numbers.
+/// Returns the expressions that match the interface of any hushwire, by its interface group.
+///
+/// The group must be odd and have one of the bits 8 to 23 set. Our groups are odd 24-bit hashes,
+/// whereas operators use small numbers.
 fn is_overlay_interface(group: Field) -> [Vec<u8>; 2] {
     [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
 }
 
-/// Returns the users that an installed table confines; `None` if it has no rules for `strict`.
+/// Returns the users to whom an installed table applies `strict`; `None` if the table has no rules
+/// for `strict`.
 pub(super) fn read(kernel: &Netlink, table: &str) -> io::Result<Option<Users>> {
     if nftables::comparisons(kernel, table, OUTGOING_CHAIN)?.is_empty() {
         return Ok(None);

@@ -48,19 +48,20 @@ fn installed_tables() -> Result<Vec<String>, Error> {
     Netlink::netfilter().and_then(|kernel| nftables::tables(&kernel)).map_err(Error::Firewall)
 }
 
-/// Returns the users whom the installed table confines; `None` without `strict`.
+/// Returns the users to whom the interface's installed table applies `strict`; `None` if the table
+/// has no rules for `strict`.
 pub(crate) fn installed_strict(interface: &str) -> io::Result<Option<Users>> {
     strict::read(&Netlink::netfilter()?, &table_name(interface))
 }
 
-/// Protects the addresses of an overlay if its configuration has errors. The first start removes
-/// this table.
+/// Installs a fallback table that blocks these overlay addresses, for use when the configuration
+/// has errors. hushwire removes the table at its next successful start.
 ///
 /// # Errors
 /// The kernel's error.
 pub fn close_addresses(addresses: BTreeSet<IpNet>) -> Result<(), Error> {
-    // Do nothing if a hushwire table exists. It is more precise, and this fallback table would cut
-    // a running hushwire off from its peers.
+    // Do nothing if a hushwire table exists. The existing table is more precise, and this fallback
+    // table would cut a running hushwire off from its peers.
     if installed_tables()?.iter().any(|table| firewall::is_ours(table) || firewall::is_old(table)) {
         return Ok(());
     }
@@ -94,7 +95,8 @@ pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     remove().and(there).map_err(Error::Firewall)
 }
 
-/// Returns the interface's namespace, unless that is our own or its container has exited.
+/// Opens the declared namespace of the interface. Returns `None` if the target names no separate
+/// namespace, or the namespace cannot be opened, as after its container has exited.
 fn interface_namespace(place: &NetnsTarget) -> Option<Namespace> {
     match place {
         NetnsTarget::At(path) => Namespace::open(path).ok(),
@@ -112,8 +114,8 @@ fn remove_unused_rules() -> io::Result<()> {
 pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
 
-    // A failure is harmless: the remaining table only keeps addresses blocked. If it blocks a
-    // running overlay, that overlay's hushwire deletes it as stale.
+    // A failure is harmless: the remaining table only keeps addresses blocked. If the table blocks
+    // a running overlay, that overlay's hushwire deletes it as stale.
     let _ = remove();
     if let Some(namespace) = interface_namespace(place) {
         let _ = namespace.inside(remove);
