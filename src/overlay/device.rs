@@ -23,7 +23,8 @@ pub struct InterfaceState {
     pub here: bool,
 }
 
-/// Returns the state of a TUN's interface in any namespace; `None` if it was deleted.
+/// Returns the state of a TUN's interface, in whichever namespace the interface is. Returns `None`
+/// if the interface was deleted.
 ///
 /// # Errors
 /// Fails if this process may not enter the namespace, or with the kernel's error.
@@ -41,8 +42,8 @@ pub fn interface_state(tun: &Tun) -> io::Result<Option<InterfaceState>> {
         Ok(there) if !there.is(&Namespace::open(Path::new(namespace::OWN))?) => {
             there.inside(|| read(false))?
         }
-        // The interface is in our namespace. Also assume so if the kernel cannot tell, as before
-        // Linux 5.2 or without the capability.
+        // The interface is in our namespace. Assume the same if the kernel does not return the
+        // TUN's namespace, which needs Linux 5.2 and `CAP_NET_ADMIN`.
         _ => read(true),
     }
 }
@@ -64,8 +65,8 @@ pub fn name_conflict(interface: &str) -> Option<Error> {
     Some(Error::Busy { interface: name, owner: Some(owner) })
 }
 
-/// Creates a TUN for other tools to configure: down, and without addresses. An existing TUN keeps
-/// its state.
+/// Creates a TUN for other tools to configure: down, and without addresses. If the TUN already
+/// exists, it keeps its addresses and stays up or down.
 ///
 /// # Errors
 /// [`Error`].
@@ -75,7 +76,8 @@ pub fn make_bare(interface: &str, mtu: u16) -> Result<Tun, Error> {
     Ok(tun)
 }
 
-/// Runs `work` on the interface of a TUN in the calling thread's namespace, even if it was renamed.
+/// Looks up the TUN's interface by its current name, and runs `work` on it. The interface must be
+/// in the calling thread's namespace.
 pub(super) fn with_interface<T>(
     tun: Option<&Tun>,
     work: impl FnOnce(&Interface<'_>) -> Result<T, Error>,

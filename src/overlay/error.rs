@@ -42,7 +42,7 @@ pub enum Error {
     /// The kernel rejected a change to the interface.
     #[error("interface {interface}: cannot {action}: {error}")]
     Interface { interface: String, action: String, error: io::Error },
-    /// All addresses are IPv6, which is disabled.
+    /// IPv6 is disabled, and the interface has no IPv4 address to use instead.
     #[error(
         "interface {interface}: cannot have {network}, because IPv6 is disabled; enable it \
          with `sysctl net.ipv6.conf.all.disable_ipv6=0`, or use IPv4 addresses. If the interface is in a \
@@ -80,7 +80,8 @@ impl Error {
                 !matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
             }
             Self::Firewall(error) => error.kind() != io::ErrorKind::Interrupted,
-            // Another program may release the name.
+            // These may resolve themselves, for example when another program releases the interface
+            // name.
             Self::Busy { .. } | Self::Tun { .. } | Self::Gone(_) | Self::Interface { .. } => false,
         }
     }

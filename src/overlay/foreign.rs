@@ -25,8 +25,8 @@ const RTM_F_FIB_MATCH: u32 = 0x2000;
 
 /// Returns the addresses of other interfaces that are up.
 ///
-/// Loopback and dummy interfaces are omitted, because no packet arrives through them. So are the
-/// interfaces for whose name and group `is_own` returns true.
+/// Loopback and dummy interfaces are omitted, because no packet arrives through them. An interface
+/// is also omitted if `is_own` returns true for its name and group.
 pub fn addresses_of_others(is_own: impl Fn(&str, u32) -> bool) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     interface::all(&kernel)
@@ -86,7 +86,8 @@ pub fn have_network(overlay: &[String]) -> bool {
     running.any(|(link, _)| !is_overlay_group(link.group, overlay))
 }
 
-/// Returns true if an address has a route that is neither a default route nor through the overlay.
+/// Returns true if the route to an address is a specific one through another interface: neither a
+/// default route, nor a route through the overlay.
 pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
     let find = || {
         let kernel = Netlink::route()?;
@@ -95,7 +96,8 @@ pub fn have_route(address: IpAddr, overlay: &[String]) -> bool {
         if !IpNet::new(address, length).is_ok_and(|prefix| is_specific(&prefix)) {
             return Ok(false);
         }
-        // `egress` is `None` for a multipath route, which then counts as another interface's route.
+        // `egress` is `None` for a multipath route, so such a route counts as a route through
+        // another interface.
         let egress = egress_interface(&kernel, &route);
         Ok::<_, io::Error>(!egress.is_some_and(|link| is_overlay_group(link.group, overlay)))
     };
@@ -113,7 +115,7 @@ pub fn is_carried(address: IpAddr, overlay: &str) -> bool {
 }
 
 /// Returns the addresses that are not routed through the overlay, each with the name of the
-/// interface that it uses instead.
+/// interface through which it is routed instead.
 pub fn misrouted(addresses: impl Iterator<Item = IpAddr>, overlay: &str) -> Vec<(IpAddr, String)> {
     let Ok(kernel) = Netlink::route() else { return Vec::new() };
     let find = |address| {

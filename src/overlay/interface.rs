@@ -29,22 +29,22 @@ const DISABLE_IPSEC_SETTINGS: [u16; 2] = [15, 16];
 /// longer.
 const TX_QUEUE_LEN: u32 = 4096;
 
-/// The maximum segments per GSO packet. Encrypted, they stay just below 64 KiB and are sent with
-/// one system call.
+/// The maximum number of segments in a GSO packet. After encryption, this many segments stay just
+/// below 64 KiB and are sent with one system call.
 const MAX_SEGMENTS: u32 = 44;
 
 /// A route, with every field that the kernel compares on deletion.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Route {
-    /// The first bytes of its netlink header.
+    /// The first 8 bytes of the route's `rtmsg` header: all but the flags.
     header: [u8; 8],
     /// The number of the route's table. The header has only one byte for it, which is too small for
     /// our own table.
     table: u32,
     network: Vec<u8>,
     metric: u32,
-    /// The nexthop object (`ip nexthop`) that names the interface; `None` if the route names it
-    /// directly.
+    /// The ID of the nexthop object (`ip nexthop`) through which the route refers to the interface;
+    /// `None` if the route names the interface directly.
     nexthop: Option<u32>,
 }
 
@@ -52,7 +52,8 @@ struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Address {
     net: IpNet,
-    /// The other end of a point-to-point link; without one, the address itself.
+    /// The remote address of a point-to-point link. On any other link, this equals the local
+    /// address.
     other_end: IpAddr,
 }
 
@@ -141,8 +142,8 @@ impl<'k> Interface<'k> {
             .map_err(|error| self.failed_to("put it into its group", error))
     }
 
-    /// Returns true if the interface is up and has these routes. Without an IPv6 address, it needs
-    /// no IPv6 route.
+    /// Returns true if the interface is up and has these routes. A route is not required if the
+    /// interface has no address of the route's family.
     pub fn is_up_with(&self, routes: &BTreeSet<IpNet>) -> Result<bool, Error> {
         let present = self.routes(libc::RT_TABLE_MAIN.into());
         let present = present.map_err(|error| self.failed_to("list its routes", error))?;
@@ -175,7 +176,7 @@ impl<'k> Interface<'k> {
     /// Changes settings, addresses, routes and routing rules that differ from `overlay`.
     ///
     /// Returns true if this deleted an address. The kernel may have deleted other addresses and
-    /// routes with it, so read the interface again.
+    /// routes along with that address, so read the interface again.
     pub fn correct(&self, overlay: &Overlay) -> Result<bool, Error> {
         self.correct_settings(overlay)?;
         if !self.is_up() {
@@ -235,8 +236,8 @@ impl<'k> Interface<'k> {
         }
     }
 
-    /// Returns the routes of an overlay, each with its prefix, and corrects the policy rules that
-    /// select them.
+    /// Corrects the overlay's policy routing rules, and returns the routes that the interface
+    /// should have, each with its destination prefix.
     fn correct_rules_and_plan_routes(
         &self,
         overlay: &Overlay,
@@ -299,8 +300,8 @@ impl<'k> Interface<'k> {
             .and_then(|()| self.correct_attribute(libc::IFLA_TXQLEN, TX_QUEUE_LEN))
             .and_then(|()| self.correct_address_mode())
             .map_err(|error| self.failed_to("change its settings", error))?;
-        // Ignore errors: an old kernel cannot change this limit, which only costs one more system
-        // call per large packet.
+        // Ignore errors: an old kernel cannot change this limit. The default limit only costs one
+        // more system call per large packet.
         let _ = self.correct_attribute(libc::IFLA_GSO_MAX_SEGS, MAX_SEGMENTS);
         Ok(())
     }
@@ -413,7 +414,7 @@ impl<'k> Interface<'k> {
     }
 }
 
-/// Returns the route to a network, for a routing table.
+/// Returns the route to `network` that hushwire installs in the routing table `table`.
 fn route(network: &IpNet, table: u32) -> Route {
     // For IPv6, metric 1 takes precedence over a route from a router advertisement, which has 256.
     let (scope, metric) = match network {
@@ -478,10 +479,11 @@ pub(super) fn all(kernel: &Netlink) -> Vec<(Link, Vec<IpNet>)> {
     links.unwrap_or_default().into_iter().filter_map(read).collect()
 }
 
-/// Returns each wanted address with its interface, if that interface has all `flags`.
+/// Returns each address that `is_wanted` selects, with its interface. Omits interfaces that lack
+/// one of `flags`.
 ///
-/// Unlike [`all`], this requests only the interfaces that it returns: a container host has
-/// hundreds, at 1.5 KB each.
+/// Unlike [`all`], this requests only the interfaces that it returns: a container host has hundreds
+/// of interfaces, and the kernel's description of each takes 1.5 KB.
 pub(super) fn with_address(
     kernel: &Netlink,
     flags: i32,

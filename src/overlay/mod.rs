@@ -84,10 +84,12 @@ pub enum NetnsTarget {
     Own,
     /// The network namespace at this path.
     At(PathBuf),
-    /// A container that Docker is starting, with its namespace at this path. Docker moves the
-    /// interface and adds addresses and these routes; it fails if they already exist.
+    /// A container that Docker is starting, with its namespace at `sandbox`. Docker itself moves
+    /// the interface there, and adds the addresses and `routes`. Docker fails if they already
+    /// exist.
     Docker { sandbox: PathBuf, routes: BTreeSet<IpNet> },
-    /// The network namespace of a process, and the reason to report once it has exited.
+    /// The network namespace of a process. The string is the reason to report once the process has
+    /// exited.
     Of(PidFd, String),
     /// No namespace, because no container needs the interface.
     Nowhere,
@@ -105,8 +107,8 @@ pub enum NetnsTarget {
 pub enum State {
     /// The machine is as declared.
     Up,
-    /// Docker is starting a container with the interface. Until it has finished, only the firewall
-    /// is installed.
+    /// Docker is starting a container with the interface. Until Docker has finished, only the
+    /// firewall is installed.
     WithDocker,
     /// No container needs the interface.
     NoContainer,

@@ -21,7 +21,8 @@ use crate::sys::namespace::{self, Namespace};
 use crate::sys::netlink::Netlink;
 use crate::sys::tun::Tun;
 
-/// The maximum number of passes per call. Another program may change the interface after each one.
+/// The maximum number of passes in one [`Reconciler::apply`]. The limit is needed because another
+/// program may change the interface again after each pass.
 const MAX_PASSES: usize = 4;
 
 /// Keeps one overlay as declared, and owns its TUN.
@@ -34,14 +35,14 @@ pub struct Reconciler {
     netns_target: NetnsTarget,
     tun: Option<Tun>,
     corrected_parts: Vec<&'static str>,
-    /// True if the last [`Reconciler::apply`] reached the declared state, which has not changed
-    /// since.
+    /// True if the last [`Reconciler::apply`] reached the declared state, and the declaration has
+    /// not changed since.
     is_settled: bool,
     /// True if the TUN has changed since the last [`Reconciler::has_new_tun`].
     is_new_tun: bool,
     own_firewall: Firewall,
-    /// The firewall in the interface's namespace. It is used only if that is not hushwire's own
-    /// namespace.
+    /// The firewall in the interface's namespace. It is unused while the interface is in hushwire's
+    /// own namespace.
     target_firewall: Firewall,
 }
 
@@ -84,8 +85,8 @@ impl Reconciler {
         }
     }
 
-    /// Declares the rules of `strict` for hushwire's own namespace, and for the interface's
-    /// namespace if the two differ.
+    /// Declares the rules of `strict`: `here` for hushwire's own namespace, and `there` for the
+    /// interface's namespace. `there` is unused while the two are the same namespace.
     pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
         self.own_firewall.confine(here);
         self.target_firewall.confine(there);
@@ -145,7 +146,8 @@ impl Reconciler {
         let _ = self.in_interface_namespace(|| ipsec::remove(&self.overlay.interface));
     }
 
-    /// Returns the parts that another program had changed before the last [`Reconciler::apply`].
+    /// Returns the parts of the overlay that the last [`Reconciler::apply`] corrected because
+    /// another program had changed them.
     pub fn corrected(&self) -> &[&'static str] {
         &self.corrected_parts
     }
@@ -192,16 +194,17 @@ impl Reconciler {
             if !self.correct_in(&target)? {
                 return Ok(State::Up);
             }
-            // An address was deleted. The firewall no longer needs to protect it, and the kernel
-            // may have deleted declared addresses and routes with it.
+            // An address was deleted, so do another pass: the firewall no longer needs to protect
+            // that address, and the kernel may have deleted declared addresses and routes along
+            // with it.
             self.invalidate_firewalls();
         }
         // Another program adds addresses as fast as hushwire deletes them. The next call continues.
         Ok(State::Up)
     }
 
-    /// Returns the namespace in which the interface belongs now, or the overlay's state if there is
-    /// no such namespace.
+    /// Returns `Continue` with the namespace in which the interface belongs now. If there is no
+    /// such namespace yet, returns `Break` with the state to report.
     fn find_namespace(&mut self) -> Result<ControlFlow<State, Namespace>, Error> {
         let own = open_namespace(Path::new(namespace::OWN))?;
         let there = match self.netns_target.clone() {
@@ -214,7 +217,8 @@ impl Reconciler {
             },
             NetnsTarget::Docker { sandbox, routes } => {
                 self.create_for_docker(&own)?;
-                // Docker mounts the namespace before it moves the interface there.
+                // Docker mounts the namespace before it moves the interface there. If the namespace
+                // cannot be opened yet, Docker is still starting the container.
                 let Ok(there) = Namespace::open(&sandbox) else {
                     return Ok(ControlFlow::Break(State::WithDocker));
                 };
@@ -252,7 +256,8 @@ impl Reconciler {
         let Self { overlay, extra_routes, tun, target_firewall, corrected_parts, .. } = self;
         let extended_overlay = (!extra_routes.is_empty())
             .then(|| Overlay { routes: &overlay.routes | extra_routes, ..overlay.clone() });
-        // Compare the namespaces themselves, because a container on the host network shares ours.
+        // Compare the namespaces instead of checking for `NetnsTarget::Own`, because a container on
+        // the host network shares ours.
         let is_own = target.is(&open_namespace(Path::new(namespace::OWN))?);
         let mut correct = || {
             with_interface(tun.as_ref(), |interface| {
@@ -324,8 +329,8 @@ impl Reconciler {
         }
     }
 
-    /// Deletes the interface, if there is one. This frees its name even while a worker has the TUN
-    /// open.
+    /// Deletes the interface, if there is one. Unlike closing the TUN, this frees the interface
+    /// name even while a worker has the TUN open.
     fn discard_tun(&mut self) {
         self.remove_rules();
         let delete = || with_interface(self.tun.as_ref(), |interface| interface.delete());
@@ -355,13 +360,15 @@ impl Reconciler {
         self.overlay.addresses.iter().filter(|own| !present.contains(own)).copied().collect()
     }
 
-    /// Runs `work` in the namespace of the interface, if there is one.
+    /// Runs `work` in the interface's namespace. Returns `None` if there is no interface, or the
+    /// namespace cannot be entered.
     pub(crate) fn in_interface_namespace<T: Send>(
         &self,
         work: impl FnOnce() -> T + Send,
     ) -> Option<T> {
         let there = Namespace::from(self.tun.as_ref()?.namespace().ok()?);
-        // Entering a namespace needs a capability, even if it is our own.
+        // If the interface is in our own namespace, run `work` directly: entering even that
+        // namespace would need `CAP_SYS_ADMIN`.
         match Namespace::open(Path::new(namespace::OWN)) {
             Ok(own) if own.is(&there) => Some(work()),
             _ => there.inside(work).ok(),

@@ -1,9 +1,9 @@
 //! IPsec bypass policies for the packets of the overlay.
 //!
-//! A VPN's policy can cover overlay addresses, and then captures their packets. For IPv4, an
-//! interface setting prevents that. For outgoing IPv6 packets, the kernel has no such setting. So
-//! while a program uses IPsec, each IPv6 overlay address of this machine has two bypass policies,
-//! which take precedence over those of a VPN:
+//! A VPN's policy can cover overlay addresses, and then captures the packets of the overlay. For
+//! IPv4, an interface setting prevents that. For outgoing IPv6 packets, the kernel has no such
+//! setting. So while a program uses IPsec, each IPv6 overlay address of this machine has two bypass
+//! policies, which take precedence over the VPN's policies:
 //!
 //! ```text
 //! src fd99::1/128 dst ::/0 uid 14646411 dir out priority 0   # the uid stands for the interface
@@ -90,8 +90,8 @@ impl Policy {
     }
 }
 
-/// Adds the bypass policies for an overlay's IPv6 addresses if another program has IPv6 policies,
-/// and deletes them otherwise.
+/// Adds bypass policies for an overlay's IPv6 addresses if another program has IPv6 policies.
+/// Otherwise, deletes our bypass policies.
 ///
 /// # Errors
 /// The kernel's error.

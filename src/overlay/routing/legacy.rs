@@ -41,8 +41,8 @@ fn remove_rules(kernel: &Netlink, family: u8) -> io::Result<()> {
         rule.get(12..).and_then(|attributes| value(attributes, FRA_PROTOCOL))
             == Some(&[RULE_PROTOCOL])
     });
-    // Delete the blackhole rules first. The other rules are exceptions to the blackhole, and the
-    // machine could not reach itself with only the blackhole left. Byte 7 of a rule is its action.
+    // Delete the blackhole rules first. The other rules are exceptions to them, so with only the
+    // blackhole rules left, the machine could not reach itself. Byte 7 of a rule is its action.
     rules.sort_by_key(|rule| rule.get(7) != Some(&FR_ACT_BLACKHOLE));
     rules
         .iter()

@@ -19,8 +19,8 @@ use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, value};
 
 /// The protocol number of the rules (`FRA_PROTOCOL`), which no other program uses.
 const PROTOCOL: u8 = 108;
-/// The priority number of our rule, unless another program's rule forces a lower number. Lower
-/// numbers come first, and Tailscale's rules begin at 5210.
+/// The default priority number of our rule. If another program's rule would come first, ours gets a
+/// lower number. Lower numbers come first, and Tailscale's rules begin at 5210.
 const PRIORITY: u32 = 5000;
 
 // Missing in the `libc` crate.
@@ -84,11 +84,11 @@ fn rules(kernel: &Netlink, family: u8) -> io::Result<Option<Vec<Rule>>> {
 
 /// Puts the rule for an interface ahead of the rules of all other programs.
 ///
-/// Returns true if this changed anything, and `None` if the kernel lacks policy routing or this
-/// address family.
+/// Returns `Some(true)` if any rule was added or deleted, and `None` if the kernel lacks policy
+/// routing or this address family.
 ///
-/// A rule that is added without a priority, as `wg-quick` does, goes ahead of all others. So this
-/// must be called again when rules have changed.
+/// If another program, such as `wg-quick`, adds a rule without a priority, the kernel puts that
+/// rule ahead of ours. So call this again whenever the rules have changed.
 ///
 /// # Errors
 /// The kernel's error.
@@ -120,8 +120,8 @@ pub fn correct(kernel: &Netlink, interface: &str, family: u8) -> io::Result<Opti
     Ok(Some(current.is_empty() || !outdated.is_empty()))
 }
 
-/// Deletes the rules for an interface or, with `None`, all of hushwire's rules whose routing table
-/// is empty.
+/// Deletes the rules for an interface. If `interface` is `None`, deletes each of hushwire's rules
+/// whose routing table is empty.
 ///
 /// # Errors
 /// The kernel's error.
