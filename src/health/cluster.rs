@@ -28,10 +28,10 @@ pub struct Machine {
     pub name: Option<String>,
     /// The public key, in base64.
     pub public_key: String,
-    /// The public key of the machine that relayed the report. None if it came directly.
+    /// The public key of the machine that relayed the report; `None` if the report came directly.
     pub through: Option<String>,
-    /// The machine's report; `None` if it did not respond in time or cannot respond, so that its
-    /// state is unknown.
+    /// The machine's report. `None` means that the machine's state is unknown, because the machine
+    /// did not respond in time or cannot respond.
     pub report: Option<Report>,
 }
 
@@ -74,8 +74,8 @@ pub(crate) fn is_connecting(down_for: Option<f64>, trouble: Option<Trouble>) -> 
 }
 
 impl Cluster {
-    /// Returns true unless a tunnel is changing its state: it is connecting, or only one end
-    /// reports it as up.
+    /// Returns true if no tunnel is in transition. A tunnel is in transition while it is
+    /// connecting, or while only one end reports it as up.
     pub(crate) fn is_settled(&self) -> bool {
         let is_up = |view: &PeerReport| view.down_for.is_none();
         let is_changing = |machine: &Machine, peer: &Machine| {
@@ -136,8 +136,9 @@ impl Machine {
     /// Returns true if this machine's configuration lacks the public key of `other`.
     pub fn lacks(&self, other: &Machine) -> bool {
         let (Some(own), Some(report)) = (&self.report, &other.report) else { return false };
-        // Require different configuration files. If the files are equal, `other` is missing from
-        // the report only because it has two keys and uses the second.
+        // A missing peer proves nothing if both machines have the same file. `other` is then
+        // missing from the report only because the file lists two keys for it, and it uses the
+        // second.
         own.configuration != report.configuration && self.view_of(other).is_none()
     }
 }

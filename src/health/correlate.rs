@@ -16,7 +16,8 @@ pub struct Diagnosis {
     pub kind: Cause,
     /// The one or two machines that need the fix.
     pub at: Vec<usize>,
-    /// The other affected machines. With a single machine in `at`, empty means all.
+    /// The affected machines besides those in `at`. If `at` has a single machine, an empty set
+    /// means that all machines are affected.
     pub others: BTreeSet<usize>,
     /// The evidence: a key, an address, a duration, or a third machine.
     pub detail: Option<String>,
@@ -123,7 +124,8 @@ pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
     same.detail = same.detail.take().or(new.detail);
 }
 
-/// Returns a third machine that receives from all `senders`, other than the senders and `except`.
+/// Returns a machine that receives datagrams from all `senders`, and is neither one of the senders
+/// nor `except`.
 pub(crate) fn witness<'a>(
     cluster: &'a Cluster,
     senders: &[usize],
@@ -237,12 +239,13 @@ fn is_isolated(cluster: &Cluster, index: usize) -> bool {
     others.all(|(_, sender)| receiver.hears(sender) != Some(true))
 }
 
-/// Returns the diagnosis if `owner` uses a key that the file of `other` lacks.
+/// Diagnoses the case that `owner` uses a key that the configuration file of `other` lacks.
 fn unknown_key(cluster: &Cluster, owner: usize, other: usize, key: &str) -> Diagnosis {
-    // If a third machine knows the key, the file of `other` is outdated. We see only those peers of
-    // a report whose keys are in our own file. So if our file has this key, a third machine knows
-    // it if it lists `owner`. If our file has another key for `owner`, we assume that a third
-    // machine has the new key if it does not list `owner`.
+    // If a third machine knows the key, the file of `other` is outdated. Whether it does must be
+    // inferred, because we can decode only those peers of a report whose keys are in our own file.
+    // If our file has this key for `owner`, a third machine that lists `owner` knows the key. If
+    // our file has another key for `owner`, a third machine that does not list `owner` is assumed
+    // to have the new key.
     let machine = cluster.machines.get(owner);
     let is_key_in_our_file = machine.is_some_and(|machine| machine.public_key == key);
     let knows_key = |third: &Machine| {
@@ -277,10 +280,10 @@ fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
     Some(cluster.machines.get(index)?.report.as_ref()?.configuration)
 }
 
-/// Blames a single machine if it is part of several pairs with this cause.
+/// Blames a single machine if it appears in several two-machine diagnoses with this cause.
 ///
-/// The diagnoses of those pairs are replaced by one for that machine, beginning with the machine
-/// that is in the most pairs.
+/// Those diagnoses are replaced by one diagnosis for that machine. The machine that appears most
+/// often is handled first.
 fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
     let involves = |diagnosis: &Diagnosis, index| {
         diagnosis.kind == cause && diagnosis.at.len() == 2 && diagnosis.at.contains(&index)

@@ -2,8 +2,8 @@
 //! decisions on these types, not on message texts.
 //!
 //! The public [`Status`] and [`Cluster`] hold the measurements, but cannot gain fields without
-//! breaking the API. Their fields `trouble` and `conflicts` are derived from the types here. Add
-//! new state as a field here, with `#[serde(default)]`.
+//! breaking the API. The public fields `trouble` and `conflicts` are derived from the types here.
+//! Add new state as a field here, with `#[serde(default)]`.
 //!
 //! Each type serializes as its public counterpart plus further fields, which commands of earlier
 //! versions ignore.
@@ -55,8 +55,8 @@ impl DaemonState {
         self.fallbacks.get(&peer.public_key).copied()
     }
 
-    /// Returns the text of each warning, plus a warning for each peer that is up without its TCP
-    /// fallback.
+    /// Returns the text of each warning, plus a warning for each peer that is up while its TCP
+    /// fallback is down.
     pub(crate) fn warning_texts(&self) -> impl Iterator<Item = String> {
         let is_at_risk =
             |peer: &&PeerStatus| peer.up && self.fallback(peer) == Some(Fallback::Down);
@@ -105,8 +105,8 @@ impl Fallback {
     /// Returns the state of a peer's fallback; `None` if the peer has no TCP endpoint.
     /// `unconnected_for` is the time without a connection, or `None` while connected.
     ///
-    /// Our own TCP endpoints do not count: a peer that runs another WireGuard implementation never
-    /// connects to them.
+    /// A TCP endpoint of our own does not make a fallback expected: the peer may run another
+    /// WireGuard implementation, which never connects to that endpoint.
     pub(crate) fn of(peer: &PeerStatus, unconnected_for: Option<Duration>) -> Option<Self> {
         if !peer.configured_endpoints.iter().any(|endpoint| endpoint.starts_with("tcp:")) {
             return None;
@@ -127,11 +127,11 @@ pub(crate) struct ClusterState {
     pub(crate) cluster: Cluster,
     /// The symptoms that each machine has reported, by that machine's public key.
     pub(crate) symptoms: BTreeMap<String, Symptoms>,
-    /// The other machines that report a gossip port outside the overlay; `None` from a daemon
-    /// before 0.16.
+    /// The other machines that report a gossip port outside the overlay; `None` if the daemon is
+    /// older than 0.16, and so does not send this field.
     #[serde(default)]
     pub(crate) outside: Option<Vec<String>>,
-    /// The seconds by which another machine's clock is ahead of ours, by its public key.
+    /// How many seconds each other machine's clock is ahead of ours, by that machine's public key.
     #[serde(default)]
     pub(crate) clock_offsets: BTreeMap<String, f64>,
 }

@@ -20,7 +20,8 @@ use crate::tunnel::{Counters, SessionState, Symptom, Tcp, Trouble};
 /// The reason in [`Status::drops`] for packets that Alertmanager has addressed to a member outside
 /// the overlay.
 pub(crate) const STRAY_DROPS: &str = "member_outside_overlay";
-/// The first words of a refusal that is not final: the daemon applies the reload later by itself.
+/// The prefix of the refusal message for a delayed reload, which the daemon applies later by
+/// itself.
 pub(crate) const RELOAD_DELAYED: &str = "the reload is delayed";
 pub(crate) const MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/migration/README.md";
 
@@ -95,7 +96,7 @@ pub struct InterfaceStatus {
     pub netns: Option<String>,
     /// True if the interface exists, has its addresses and is up.
     pub attached: bool,
-    /// The reason why the interface is not attached; else empty.
+    /// The reason why the interface is not attached. Empty while it is attached.
     pub detail: String,
 }
 
@@ -117,13 +118,14 @@ pub struct ConfigurationStatus {
     pub hash: u64,
     /// False if the file had errors at the last start or reload, or could not take effect.
     pub reload_successful: bool,
-    /// The reason why the last reload was refused, on one line. None if it was not.
+    /// The reason why the last reload was refused, on one line. `None` if that reload was not
+    /// refused.
     pub refusal: Option<String>,
-    /// Why the configuration in use was not saved as the last good copy, to which a start falls
-    /// back if the file is invalid. `None` if it was saved.
+    /// Why the configuration in use could not be saved as the last good copy; `None` if it was
+    /// saved. hushwire starts from that copy if the file is invalid.
     pub unsaved: Option<String>,
-    /// The warnings in words, such as addresses, names and ports of the configuration that other
-    /// processes use.
+    /// The text of each warning, for example that another process uses an address, a name or a port
+    /// from the configuration.
     #[serde(default)]
     pub conflicts: Vec<String>,
     /// The time at which the configuration in use was loaded.
@@ -180,7 +182,7 @@ pub struct PeerStatus {
     pub trouble: Option<Trouble>,
     #[serde(default)]
     pub session: SessionState,
-    /// Handshake initiations since the last one that the peer has answered.
+    /// The number of handshake initiations that we have sent since the peer last answered one.
     #[serde(default)]
     pub unanswered_initiations: u32,
     /// The time of the last complete handshake.

@@ -18,14 +18,15 @@ pub(crate) const HAPROXY_PAGE: &str = "/usr/share/doc/hushwire/migration/haproxy
 pub(crate) const QUICK_RESTART_PAGE: &str =
     "/usr/share/doc/hushwire/migration/quick-restart/README.md";
 pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/pod/README.md";
-/// The advice for a live cluster in which `strict` was enabled before all members had moved.
+/// The advice for a live cluster in which `strict` was enabled before all members had moved to the
+/// overlay.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
     /usr/share/doc/hushwire/migration/README.md";
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 
-/// Returns the advice for moving a member to the overlay. The daemon does not know what runs that
-/// member.
+/// Returns the advice for moving a member to the overlay. On a host it covers both a service and a
+/// container, because the daemon does not know how the member is run.
 pub(crate) fn how_to_move(deployment: &Deployment) -> String {
     let on_host = "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
     Advice::MoveMember.or(deployment, on_host)
@@ -48,7 +49,7 @@ pub(crate) enum Kind {
     /// This port of the metrics or of the TCP fallback cannot be bound.
     TcpPort(u16),
     Outside(Outside),
-    /// The kernel does not list sockets, so the parent cannot follow Alertmanager.
+    /// The kernel does not list sockets, so the parent cannot see where Alertmanager listens.
     NoSocketList,
     /// Docker reports no process for the configured container. Only commands detect this; the
     /// daemon never reports it.
@@ -94,8 +95,9 @@ impl Warning {
         Self::new(Kind::NoSocketList, format!("{}; {}", cause.message(context), cause.fix(context)))
     }
 
-    /// Returns the notice for an Alertmanager that was running before hushwire and is not attached
-    /// yet, but has no gossip that `strict` would block.
+    /// Returns the notice for an Alertmanager that was started before hushwire and is not on the
+    /// overlay yet. Once `strict` actually refuses its gossip, a stronger warning replaces this
+    /// notice.
     pub(crate) fn not_attached_yet() -> Self {
         let text = "Alertmanager is not on the overlay yet; until it is, strict keeps its gossip port closed";
         Self::new(Kind::Outside(Outside::CutOff), text)

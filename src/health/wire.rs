@@ -4,8 +4,8 @@
 //! request. A request must be padded to the length of its response, so responses are kept short:
 //! they name each peer by a prefix of its key.
 //!
-//! At an MTU of 1420, a report holds 130 peers that are up, or 35 in trouble. It omits the others,
-//! and their state is shown as unknown.
+//! At an MTU of 1420, a report holds 130 peers that are up, or 35 peers in trouble. Peers that do
+//! not fit are omitted, and their state is shown as unknown.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -25,12 +25,13 @@ const MAX_VERSION_LEN: usize = 32;
 /// The encoded size of a report without peers, and the size that each peer in trouble adds.
 const REPORT_LEN: usize = 120;
 const PEER_LEN: usize = 34;
-/// The encoded size of a report's timestamp. Versions before 0.14 do not pad their requests for it.
+/// The encoded size of a report's timestamp. Versions before 0.14 do not include these bytes when
+/// they pad a request.
 pub(crate) const TIME_LEN: usize = 18;
 
 /// A request to another machine.
 ///
-/// A new kind is another variant here, and another arm in `Monitor::respond`.
+/// To add a kind of request, add a variant here and an arm in `Monitor::respond`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
@@ -113,8 +114,8 @@ pub fn write_report(report: &Report, max_len: usize) -> Option<Vec<u8>> {
     encode_report(&FullReport { report, symptoms, is_outside: false, time: None }, max_len)
 }
 
-/// Like [`write_report`], with symptoms in place of the troubles. If the report does not fit, the
-/// timestamp is omitted first.
+/// Like [`write_report`], but takes each peer's symptom from `full` instead of deriving it from the
+/// peer's `trouble`. If the report does not fit, the timestamp is omitted first.
 pub(crate) fn encode_report(full: &FullReport, max_len: usize) -> Option<Vec<u8>> {
     let FullReport { report, symptoms, is_outside, time } = full;
     let mut wire = WireReport {

@@ -19,8 +19,8 @@ use super::record::Outage;
 pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;
 /// The longest name in the file. A longer one is truncated.
 const MAX_NAME_LEN: usize = 100;
-/// The number of bytes kept free in a line, which grows when its last outage ends or gets another
-/// reason.
+/// The number of bytes kept free in a line. The line still grows when its last outage ends or gets
+/// another reason.
 const RESERVED_LEN: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,12 +30,12 @@ pub(super) struct Entry {
     /// All outages merged into one, from the first start to the last end.
     pub(super) summary: Outage,
     /// The `GAP+LENGTH[:REASON]` words of the line. They are kept unparsed to save memory, because
-    /// a full log has tens of thousands.
+    /// a full log has tens of thousands of them.
     details: String,
 }
 
 impl Entry {
-    /// Packs consecutive outages with one peer; `None` if there are none.
+    /// Packs consecutive outages of one peer into an entry; `None` if `outages` is empty.
     pub(super) fn pack(number: u64, outages: &[Outage]) -> Option<Self> {
         let (first, last) = (outages.first()?, outages.last()?);
         if outages.len() == 1 {
@@ -63,8 +63,8 @@ impl Entry {
         Some(Self { number, summary: Outage { to, times, ..first.clone() }, details })
     }
 
-    /// Returns the entry with one more outage; `None` if that does not fit, or the entry has no
-    /// exact times.
+    /// Returns the entry with one more outage. Returns `None` if the line would get too long, or if
+    /// a stored outage has no exact times or has not ended before the new one.
     pub(super) fn with_outage(&self, outage: &Outage) -> Option<Self> {
         let mut outages = self.outages();
         let is_exact_and_earlier =
@@ -83,7 +83,7 @@ impl Entry {
         self.unpack().unwrap_or_else(|| vec![self.summary.clone()])
     }
 
-    /// Parses the details; `None` if there are none, or they contradict the summary.
+    /// Parses `details` into outages; `None` if `details` is empty or contradicts the summary.
     fn unpack(&self) -> Option<Vec<Outage>> {
         let mut outages = Vec::new();
         let mut end = Some(self.summary.from);

@@ -32,8 +32,8 @@ const PAUSE_THRESHOLD: u64 = 5;
 const DIAGNOSIS_DELAY: u64 = 10;
 /// How long to wait for NTP after a start, if the clock is earlier than the log's last heartbeat.
 const CLOCK_SYNC_TIMEOUT: u64 = 300;
-/// A peer with this many entries within [`FLAP_WINDOW`] is flapping. Its next outages share an
-/// entry, so that they do not evict older outages from the log.
+/// A peer with this many entries within [`FLAP_WINDOW`] is flapping. The peer's further outages are
+/// packed into its latest entry, so that they do not evict older outages from the log.
 const FLAP_THRESHOLD: usize = 3;
 const FLAP_WINDOW: u64 = 1800;
 
@@ -51,8 +51,8 @@ pub(crate) struct Sample {
 pub(crate) struct Fault {
     pub(crate) peer: PublicKey,
     pub(crate) name: Option<String>,
-    /// The Unix time at which the fault began; `None` if that is unknown, as for a fault that a
-    /// probe has found.
+    /// The Unix time at which the fault began; `None` if the start is unknown, as for a fault that
+    /// a probe has found.
     pub(crate) since: Option<u64>,
     pub(crate) reason: &'static str,
 }
@@ -130,8 +130,8 @@ struct Entries {
     entries: VecDeque<Entry>,
     /// For each peer with an ongoing outage, the number of the entry that holds the outage.
     ongoing: BTreeMap<PublicKey, u64>,
-    /// The last heartbeat of the previous worker. It is `Some` only while recording is suspended,
-    /// because the wall clock is still earlier than this heartbeat.
+    /// The last heartbeat of the previous worker, until [`Self::resume`] takes it. Nothing is
+    /// recorded before that, because the wall clock is still earlier than this heartbeat.
     previous_heartbeat: Option<Heartbeat>,
     heartbeat: u64,
     last_sample: SampleTime,
@@ -143,8 +143,8 @@ struct Entries {
     failed_slots: Vec<usize>,
 }
 
-/// The time of a [`Sample`] on the wall clock and on the monotonic clock. They diverge when the
-/// wall clock is set.
+/// The time of a [`Sample`] on the wall clock and on the monotonic clock. The two clocks diverge
+/// when the wall clock is set.
 #[derive(Clone, Copy, Default)]
 struct SampleTime {
     now: u64,
@@ -197,14 +197,15 @@ impl Entries {
         let open = self.entries.iter().filter(|entry| entry.summary.to.is_none());
         let open: Vec<_> = open.map(|entry| (entry.number, entry.summary.peer)).collect();
         for (number, peer) in open {
-            // Only the last outage with a peer can be ongoing.
+            // Only a peer's last outage can be ongoing, so `insert` returns any earlier entry that
+            // was left open. Downtime of hushwire itself, which has no peer, is never ongoing.
             let ended_entry = match peer {
                 Some(peer) => self.ongoing.insert(peer, number),
                 None => Some(number),
             };
             if let Some(ended_entry) = ended_entry {
-                // This outage is over, but its end was never written. Passing 0 gives it the
-                // minimum length of one second.
+                // This outage is over, but its end was never written. An end time of 0 gives the
+                // outage the minimum length of one second.
                 self.end(ended_entry, 0);
             }
         }
@@ -287,7 +288,7 @@ impl Entries {
 
     fn record_fault(&mut self, fault: &Fault, now: u64) {
         // Ignore a fault that is still too short to count. A new worker finds every peer down for a
-        // moment, which must neither start nor change an outage.
+        // moment, and that must neither start nor change an outage.
         if fault.since.is_some_and(|since| now < since + MIN_OUTAGE) {
             return;
         }
@@ -380,7 +381,8 @@ impl Entries {
         if is_flapping { recent.next() } else { None }
     }
 
-    /// Evicts the oldest entry of a full log. Ongoing outages move to the end instead.
+    /// Evicts the oldest entry of a full log. An entry with an ongoing outage is not evicted, but
+    /// moved to the end of the log.
     fn make_room(&mut self) {
         for _ in 0..MAX_ENTRIES {
             let next = self.next_number();
@@ -488,7 +490,7 @@ impl Entries {
         }
 
         let entries = self.entries.iter().filter(|entry| entry.summary.overlaps(from, to));
-        // Skip outages of zero length, which the correction after a step of the clock can leave.
+        // Skip outages of zero length, which [`Self::correct_clock_step`] can leave behind.
         let is_wanted =
             |outage: &Outage| outage.overlaps(from, to) && outage.to != Some(outage.from);
         let mut outages: Vec<_> = entries.flat_map(Entry::outages).filter(is_wanted).collect();

@@ -14,7 +14,7 @@ use crate::text::fnv;
 const SLOT_LEN: usize = 256;
 /// Maximum length of the text in a slot. A space, the checksum and a newline follow.
 pub(super) const MAX_TEXT_LEN: usize = SLOT_LEN - 10;
-/// The number of slots, which makes 512 KiB.
+/// The number of slots. The file has at most 512 KiB.
 pub(super) const SLOTS: usize = 2048;
 /// The slot with the time from which the log is complete.
 pub(super) const SINCE_SLOT: usize = 0;

@@ -34,8 +34,8 @@ pub struct Outage {
     /// The number of outages between `from` and `to`. It exceeds 1 only for a series that version
     /// 0.3 has recorded without the individual times.
     pub times: u32,
-    /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or one of the
-    /// constants above.
+    /// The label of a [`Trouble`](crate::tunnel::Trouble), of another cause, or [`STOPPED`],
+    /// [`KILLED`] or [`PAUSED`].
     pub reason: String,
 }
 
@@ -140,7 +140,7 @@ pub fn write_record(
     max_len: usize,
 ) -> Option<Vec<u8>> {
     // Start with no more outages than could possibly fit. The loop below encodes the whole record
-    // again for each outage that it removes, and a peer can request thousands.
+    // again for each outage that it removes, and a peer can request thousands of outages.
     let candidates = record.outages.iter().take(max_len / MIN_OUTAGE_LEN);
     let outages: Vec<_> = candidates.map(|outage| WireOutage::new(outage, now)).collect();
     let more = record.outages.len() - outages.len();
@@ -156,8 +156,8 @@ pub fn write_record(
     }
 }
 
-/// Parses the record of a peer, and the requested time range. Outages with peers that are not in
-/// `machines` are omitted.
+/// Parses a peer's response into the time range that was requested and the peer's record. Omits
+/// outages whose peer is not in `machines`.
 pub fn read_record(text: &[u8], machines: &[PublicKey], now: u64) -> Option<((u64, u64), Record)> {
     let wire: WireRecord = serde_json::from_slice(text).ok()?;
     let outages = wire.outages.into_iter().filter_map(|outage| outage.into_outage(machines, now));

@@ -1,8 +1,8 @@
 //! Joins the outage logs of all machines into one report about a time window.
 //!
-//! Where logs disagree about a time, the cause of the higher rank is reported. No cause is extended
-//! to a time for which nobody recorded it, and a time that no log covers is never reported as
-//! healthy.
+//! Where logs disagree about a time, the cause of the higher rank is reported. A cause is reported
+//! only for times at which some machine recorded it, and a time that no log covers is never
+//! reported as healthy.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,10 +19,10 @@ use crate::tunnel::PublicKey;
 
 /// How far the start or the end of one outage can differ between two logs.
 const MAX_SKEW: u64 = 10;
-/// The longest time that hushwire may have run after its last heartbeat on disk. Version 0.3 writes
-/// one heartbeat per minute.
+/// The longest time between the last heartbeat on disk and a crash. Version 0.3 writes one
+/// heartbeat per minute.
 const MAX_HEARTBEAT_AGE: u64 = 120;
-/// The end of an outage that is ongoing.
+/// The placeholder for the end time of an ongoing outage.
 const ONGOING: u64 = u64::MAX;
 
 /// The time range that a report covers.
@@ -30,8 +30,8 @@ const ONGOING: u64 = u64::MAX;
 pub(crate) struct Window {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// The moment that the user asked about. If no log reaches back to it, the report cannot be
-    /// healthy.
+    /// The moment that the user asked about. If the logs do not reach back to this moment, the
+    /// report never says "healthy".
     pub(crate) at: u64,
     /// True if `to` is the present.
     pub(crate) is_current: bool,
@@ -53,9 +53,10 @@ pub(crate) struct OutageReport {
     pub(crate) undated: Vec<ReportedOutage>,
     /// Machines that have not responded.
     pub(crate) missing: Vec<String>,
-    /// Machines that have recorded more outages than fit into their response, and how many.
+    /// The number of outages that did not fit into a machine's response, by machine name.
     pub(crate) more: BTreeMap<String, usize>,
-    /// Machines whose log begins after the start of the window, and when.
+    /// The start of a machine's log, by machine name, if the log begins after the start of the
+    /// window.
     pub(crate) begins: BTreeMap<String, u64>,
 }
 
@@ -66,11 +67,12 @@ pub(crate) struct ReportedOutage {
     pub(crate) from: u64,
     /// True if `from` is only the last recorded activity before a crash.
     pub(crate) may_start_later: bool,
-    /// `None` if it is ongoing.
+    /// The end of the outage; `None` if the outage is ongoing.
     pub(crate) to: Option<u64>,
-    /// The number of outages in this time. Only version 0.3 records several as one.
+    /// The number of outages between `from` and `to`. Only version 0.3 records several outages as
+    /// one.
     pub(crate) times: u32,
-    /// The label of the [`Cause`]; `None` if it is unknown.
+    /// The label of the [`Cause`]; `None` if the cause is unknown.
     pub(crate) cause: Option<&'static str>,
     pub(crate) reason: String,
 }
@@ -82,13 +84,14 @@ impl OutageReport {
         window: Window,
         fetch: impl Fn(u64, u64) -> Result<Vec<MachineRecord>, E>,
     ) -> Result<Self, E> {
-        // An outage just outside the window can explain one inside.
+        // Fetch a little more than the window, because an outage just outside the window can
+        // explain an outage inside it.
         let range = window.from.saturating_sub(MAX_SKEW)..window.to + MAX_SKEW;
         let logs = fetch(range.start, range.end)?;
 
         let wider_range = widen_to_crashes(range.clone(), &logs);
-        // Fetch the wider range too. Fall back to the first logs if that request fails, or if more
-        // of its responses are truncated.
+        // Fetch the wider range too. Keep the narrower result if that request fails, or returns
+        // fewer complete logs.
         if wider_range != range
             && let Ok(wider_logs) = fetch(wider_range.start, wider_range.end)
             && count_complete(&wider_logs) >= count_complete(&logs)
@@ -179,7 +182,7 @@ impl Claim {
         let cause = observation.as_ref().map(|observation| observation.cause);
 
         // A missing interface is logged once for each peer, but is an outage of the observer alone.
-        // Drop the peer, so that these claims merge.
+        // Omit the peer, so that the claims for all peers merge into one.
         let peer = peer.filter(|_| cause != Some(Cause::NoInterface));
         let mut machines: Vec<_> = peer.into_iter().chain([observer]).map(str::to_owned).collect();
         machines.sort();
@@ -242,8 +245,8 @@ impl Logs<'_> {
         coalesce(claims)
     }
 
-    /// Shortens a gap in a machine's log to the time in which no peer received from it; `None` if
-    /// nothing is left.
+    /// Shortens a gap in a machine's log to the time in which no peer received anything from that
+    /// machine. Returns `None` if too little of the gap remains to count as an outage.
     ///
     /// A gap can overstate the downtime. After a crash it starts at the last heartbeat on disk, and
     /// setting the clock ahead leaves a gap without any downtime.
@@ -294,7 +297,8 @@ impl Logs<'_> {
         PeerEvidence { last_heard: receiving_spans.map(|span| span.end).max(), outage_starts }
     }
 
-    /// Returns the outages of each tunnel that no outage of a whole machine explains.
+    /// Returns the outages of each tunnel, except for the times in which a machine at either end
+    /// was itself down.
     fn tunnel_outages(&self, machine_outages: &[Claim]) -> Vec<Claim> {
         let mut tunnels: BTreeMap<Vec<String>, Vec<Claim>> = BTreeMap::new();
         for (log, outage) in self.exact_outages() {
@@ -316,7 +320,7 @@ impl Logs<'_> {
         resolved
     }
 
-    /// Returns each outage with exact times, with its log.
+    /// Returns each outage whose exact times are known, together with the log that contains it.
     fn exact_outages(&self) -> impl Iterator<Item = (&MachineRecord, &Outage)> {
         let all = self.logs.iter().flat_map(|log| outages(log).map(move |outage| (log, outage)));
         all.filter(|(_, outage)| outage.times <= 1)
@@ -361,7 +365,8 @@ impl Logs<'_> {
         starts.get(starts.len().saturating_sub(2)).copied()
     }
 
-    /// Returns the name of a machine, which may have been removed since, or else its key.
+    /// Returns the name of the machine with this key, or else the key itself. The name of a machine
+    /// that has since been removed is taken from the recorded outages.
     fn name(&self, key: &PublicKey) -> String {
         if let Some(log) = self.logs.iter().find(|log| log.public_key == *key) {
             return label(log);
@@ -377,8 +382,8 @@ impl Logs<'_> {
 /// machine itself was down. The result omits these periods.
 fn join_tunnel_claims(mut claims: Vec<Claim>, machine_downtimes: &[Range<u64>]) -> Vec<Claim> {
     claims.extend(mutual_silences(&claims));
-    // Higher ranks take precedence. The other sort keys make the result the same on whichever
-    // machine the report is requested.
+    // Higher ranks take precedence. The other sort keys break ties, so that every machine produces
+    // the same report.
     claims.sort_by_key(|claim| (Reverse(claim.rank()), claim.span.start, claim.message.clone()));
 
     let mut outages: Vec<Claim> = Vec::new();
@@ -397,8 +402,9 @@ fn join_tunnel_claims(mut claims: Vec<Claim>, machine_downtimes: &[Range<u64>]) 
                 continue;
             }
 
-            // The short remainder means that one end saw the same outage begin a little earlier or
-            // end a little later. Extend that outage instead of adding another.
+            // Only a short part of this claim is not covered yet. That means that one end saw the
+            // same outage begin a little earlier or end a little later. Extend that outage instead
+            // of adding another.
             let is_same = |outage: &&mut Claim| {
                 let touches = outage.span.start == rest.end || outage.span.end == rest.start;
                 touches && !intersect(&outage.span, &claim.span).is_empty()
@@ -418,8 +424,8 @@ fn mutual_silences(claims: &[Claim]) -> Vec<Claim> {
     let mut mutual = Vec::new();
     for silence in silences() {
         let [first, second] = &silence.machines[..] else { continue };
-        // The two ends have different messages. Comparing the messages therefore pairs only claims
-        // of opposite ends, and visits each pair once.
+        // Each end of the tunnel words its claim differently. So `<` on the messages pairs only
+        // claims of opposite ends, and visits each pair once.
         for opposite in silences().filter(|claim| silence.message < claim.message) {
             let span = intersect(&silence.span, &opposite.span);
             if !span.is_empty() {
@@ -477,7 +483,7 @@ fn span(outage: &Outage) -> Range<u64> {
     outage.from..outage.to.map_or(ONGOING, |to| to.max(outage.from.saturating_add(1)))
 }
 
-/// Returns the record of a machine if it has the times of all its outages.
+/// Returns a machine's record, unless the record is truncated or has outages without exact times.
 fn exact_record(log: &MachineRecord) -> Option<&Record> {
     let record = log.record.as_ref()?;
     (record.more == 0 && record.outages.iter().all(|outage| outage.times <= 1)).then_some(record)
