@@ -1,7 +1,8 @@
 //! The metrics, built from the same [`DaemonState`] that `hushwire status` shows.
 //!
-//! Names and types follow <https://prometheus.io/docs/practices/naming/>. A peer's series identify
-//! it only by the label `peer`. Its key, endpoint and addresses are labels of `hushwire_peer_info`.
+//! Names and types follow <https://prometheus.io/docs/practices/naming/>. Series identify a peer
+//! only by the label `peer`. The peer's key, endpoint and addresses are labels of
+//! `hushwire_peer_info`.
 
 use std::fmt::{Debug, Write};
 

@@ -54,7 +54,8 @@ const PAGE: &str = "<!DOCTYPE html>
 <p><a href=\"/-/ready\">Ready?</a>
 ";
 
-/// Listens on an address. `old_listener` is the socket that the new one replaces, if there is one.
+/// Listens on an address. `old_listener` is the listener that the new one replaces, or `None` if
+/// there was no listener before.
 ///
 /// # Errors
 /// The kernel's error, with a suggested fix.
@@ -94,8 +95,8 @@ fn open(address: SocketAddr, old_listener: Option<&StdListener>) -> io::Result<S
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
     // The socket being replaced may have the same port, as when 127.0.0.1:9586 changes to :9586.
-    // Set SO_REUSEPORT on both, so that the bind succeeds. A port of another process still counts
-    // as in use, because its socket lacks the option.
+    // Set SO_REUSEPORT on both sockets, so that the bind succeeds. A port of another process still
+    // counts as in use, because its socket lacks the option.
     let old_on_same_port = old_listener
         .filter(|old| old.local_addr().is_ok_and(|local| local.port() == address.port()));
     if let Some(old_listener) = old_on_same_port {
@@ -108,7 +109,7 @@ fn open(address: SocketAddr, old_listener: Option<&StdListener>) -> io::Result<S
     Ok(socket.into())
 }
 
-/// Serves clients until the receiver of the calls is dropped.
+/// Serves clients until the receiving end of `calls` is dropped.
 pub(crate) async fn serve_typed(listener: TcpListener, calls: mpsc::Sender<TypedCall>) {
     let serve_client = |stream| serve_client(stream, calls.clone());
     listener::serve(

@@ -92,8 +92,8 @@ impl PeerChange {
 }
 
 impl Change {
-    /// Applies the change to a device. The caller must apply port and mark, which belong to the UDP
-    /// sockets.
+    /// Applies the change to a device. The caller must apply `ListenPort` and `Fwmark` itself,
+    /// because they belong to the UDP sockets.
     pub fn apply(self, device: &mut Device, now: Instant) {
         match self {
             Change::PrivateKey(key) => device.set_private_key(now, key),
@@ -107,8 +107,8 @@ impl Change {
 
 /// Returns the `set=1` request that makes these changes.
 ///
-/// The text contains secrets. Its buffer is allocated once, because growing would leave a copy in
-/// memory, and is wiped when dropped.
+/// The text contains secrets. Its buffer is wiped when dropped, and is allocated only once, because
+/// growing would leave a copy in memory.
 pub fn render_set(changes: &[Change]) -> Zeroizing<String> {
     let prefixes = |change: &Change| match change {
         Change::Peer(peer) => peer.allowed_ips.len(),

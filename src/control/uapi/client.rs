@@ -23,7 +23,8 @@ use crate::sys::timed_stream::TimedStream;
 use crate::tunnel::{PresharedKey, PublicKey};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for a reload. It starts a process, which can be slow on a busy machine.
+/// How long to wait for a reload. A reload starts a new worker, which can be slow on a busy
+/// machine.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum reply size, in bytes: 130,560 allowed IPs take 6 MB.
 const REPLY_LIMIT: u64 = 64 << 20;
@@ -62,7 +63,8 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Sets the command that starts hushwire, which depends on the machine.
+    /// Sets the start command that a `NotRunning` error suggests. The right command depends on how
+    /// hushwire is deployed.
     #[must_use]
     pub fn with_start(mut self, command: impl FnOnce() -> String) -> Self {
         if let Self::NotRunning { start, .. } = &mut self {
@@ -164,8 +166,8 @@ pub(crate) fn fetch_label(interface: &str) -> Option<String> {
     String::from_utf8(base16ct::lower::decode_vec(line.trim_end()).ok()?).ok()
 }
 
-/// Returns the daemon's preshared keys by peer: a map of the first keys, and a map of the second
-/// keys of a rotation.
+/// Returns the daemon's preshared keys by peer: one map with each peer's first key, and one with
+/// the second key that a peer has during a key rotation.
 pub(crate) fn fetch_preshared_keys(
     interface: &str,
 ) -> Option<[BTreeMap<PublicKey, PresharedKey>; 2]> {

@@ -1,9 +1,9 @@
 //! Chooses the directory of a control socket.
 //!
-//! `wg` looks in /run/wireguard, which all WireGuard implementations share, so the systemd service
-//! must not own it. The service listens in its own directory, and root links the socket into the
-//! shared one. The link is a hard link: once the service has stopped, every implementation treats
-//! it as a stale socket and replaces it.
+//! `wg` looks in /run/wireguard. All WireGuard implementations share that directory, so the systemd
+//! service must not own it. The service listens in its own directory, and root links the socket
+//! into the shared directory. A hard link is used so that, once the service has stopped, every
+//! implementation treats the link as a stale socket and replaces it.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -29,8 +29,8 @@ pub(super) fn listen_path(interface: &str) -> PathBuf {
     socket_path(Path::new(if is_service { SERVICE_DIRECTORY } else { SOCKET_DIRECTORY }), interface)
 }
 
-/// Returns the path to which a client connects. The service stays reachable if its link in `shared`
-/// is missing.
+/// Returns the path to which a client connects. The socket in the systemd service's own directory
+/// is preferred, so that the service is reachable even if its link in `shared` is missing.
 pub(super) fn connect_path(shared: &Path, interface: &str) -> PathBuf {
     let service_socket = socket_path(Path::new(SERVICE_DIRECTORY), interface);
     if is_served(&service_socket) { service_socket } else { socket_path(shared, interface) }
@@ -50,14 +50,15 @@ pub(crate) fn is_served(path: &Path) -> bool {
     match connected {
         // EAGAIN means a full accept queue: a process is listening, although it may hang.
         Ok(()) | Err(Errno::AGAIN) => true,
-        // We lack permission to connect to a socket that the service's user owns. Check its link
-        // count instead: it has a second hard link for as long as the service runs.
+        // We lack permission to connect to a socket that the service's user owns. Check the
+        // socket's link count instead: the socket has a second hard link for as long as the service
+        // runs.
         Err(Errno::ACCESS) => fs::symlink_metadata(path).is_ok_and(|metadata| metadata.nlink() > 1),
         Err(_) => false,
     }
 }
 
-/// Returns true if a control socket that this user cannot open may exist.
+/// Returns true if a control socket may exist at `path`, after connecting to it was denied.
 ///
 /// An inaccessible directory causes a permission error whether or not the socket exists. So this
 /// checks /proc/net/unix, where any user can see the bound paths of the sockets in the network
@@ -69,7 +70,8 @@ pub(super) fn may_be_served(path: &Path) -> bool {
     let Ok(sockets) = fs::read("/proc/net/unix") else { return true };
 
     let name = path.file_name().unwrap_or_default();
-    // /var/run is a link to /run, so only the end of the path is compared.
+    // /var/run is a link to /run, so the socket may be bound under either name. Strip `/var`, and
+    // match only the end of each line.
     let shared = Path::new("/").join(path.strip_prefix("/var").unwrap_or(path));
     let paths = [shared, Path::new(SERVICE_DIRECTORY).join(name)];
     let sockets = String::from_utf8_lossy(&sockets);

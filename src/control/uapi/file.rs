@@ -31,7 +31,7 @@ pub enum BindError {
 }
 
 impl BindError {
-    /// Returns the error with its fix, if there is one.
+    /// Returns the error message, followed by a fix if one is known.
     pub(crate) fn describe(&self, deployment: &Deployment) -> String {
         match self {
             Self::InUse(path) => format!(
@@ -164,8 +164,9 @@ fn bind_private(path: &Path) -> io::Result<UnixListener> {
 
 /// The file of a socket, which is removed when this is dropped.
 ///
-/// If another file has taken its path meanwhile, that file is not removed. Drop this before the
-/// socket: a file without a listener counts as stale, and another process could replace it.
+/// If another file has taken its path meanwhile, that file is not removed. Drop this value before
+/// the listener: a socket file without a listener counts as stale, and another process could
+/// replace it.
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
@@ -184,8 +185,8 @@ impl SocketFile {
         Ok(Self { path, identity, is_ours: true })
     }
 
-    /// Watches an existing file that belongs to the service manager. The file is not removed on
-    /// drop.
+    /// Refers to an existing socket file that belongs to the service manager. The file is not
+    /// removed on drop.
     ///
     /// # Errors
     /// The file does not exist.

@@ -10,7 +10,7 @@
 //!   `get=1` has a fixed set of keys, which cannot carry peer names, drop counters or the state of
 //!   the interface.
 //! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as JSON, with the
-//!   views of the other machines. They are queried through the tunnel.
+//!   views of the other machines. Those machines are queried through the tunnel.
 //! - `outages=FROM-TO` returns the recorded [outages](crate::health::outages::record) between two
 //!   Unix times, as JSON.
 //! - `reload=1` makes hushwire reload its configuration.

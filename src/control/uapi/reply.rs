@@ -1,8 +1,8 @@
 //! The replies of the control socket, and their text.
 //!
 //! The keys are in the same order as in wireguard-go, so that outputs can be compared line by line.
-//! The reply to `get=1` contains secrets: its buffer is allocated once, because growing would leave
-//! a copy in memory, and is wiped when dropped.
+//! The reply to `get=1` contains secrets: its buffer is wiped when dropped, and is allocated only
+//! once, because growing would leave a copy in memory.
 
 use std::fmt::Write;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -132,7 +132,8 @@ pub(crate) fn with_second_keys(
     text: Zeroizing<String>,
     keys: &[(PublicKey, PresharedKey)],
 ) -> Zeroizing<String> {
-    // A string that grows would leave copies of the keys behind.
+    // Allocate the full length up front, because a string that grows would leave copies of the keys
+    // behind.
     let line_len = SECOND_PRESHARED_KEY.len() + 2 * 64 + 3;
     let mut all = Zeroizing::new(String::with_capacity(text.len() + keys.len() * line_len));
     all.push_str(&text);
@@ -175,8 +176,8 @@ fn write_peer(
     to_system_time: &dyn Fn(Instant) -> SystemTime,
 ) -> std::fmt::Result {
     writeln!(text, "public_key={}", peer.public_key.to_hex())?;
-    // Like wireguard-go, print this line for a peer without a preshared key, too. `wg` reads zeros
-    // as none.
+    // Like wireguard-go, print this line for a peer without a preshared key, too. `wg` reads an
+    // all-zero key as "no key".
     let none = PresharedKey::from_bytes([0; KEY_LEN]);
     writeln!(text, "preshared_key={}", *peer.preshared_key.as_ref().unwrap_or(&none).to_hex())?;
     writeln!(text, "protocol_version=1")?;

@@ -30,9 +30,9 @@ const LINE_LIMIT: usize = 8 << 10;
 #[derive(Debug)]
 pub(crate) struct TypedCall {
     pub(crate) request: Request,
-    /// Receives the reply. If it is dropped, the client gets `EIO`.
+    /// The channel for the reply. If this sender is dropped without a reply, the client gets `EIO`.
     pub(crate) reply: oneshot::Sender<TypedReply>,
-    /// Closes when the reply was sent to the client.
+    /// Closes once the reply has been written to the client. No value is ever sent on it.
     pub(crate) sent: oneshot::Receiver<()>,
 }
 
@@ -50,7 +50,7 @@ impl Listener {
         UnixListener::from_std(socket).map(Self)
     }
 
-    /// Serves clients until the receiver of the calls is dropped.
+    /// Serves clients until the receiving end of `calls` is dropped.
     pub(crate) async fn serve_typed(self, calls: mpsc::Sender<TypedCall>) {
         listener::serve(
             |context| self.0.poll_accept(context).map_ok(|(stream, _)| stream),
