@@ -17,7 +17,7 @@ pub(crate) const DYNAMIC: RangeInclusive<u32> = 61_184..=65_519;
 const USER_TIMEOUT: &str = "0.5";
 const GROUP_TIMEOUT: &str = "2";
 
-/// Returns the uid for a name or a number, if there is such a user now.
+/// Returns the uid for a user name or a number; `None` if no user has that name at the moment.
 pub(crate) fn uid(user: &str) -> Option<u32> {
     user.parse().ok().or_else(|| find(user).map(|(_, uid)| uid))
 }
@@ -27,7 +27,7 @@ pub(crate) fn name(uid: u32) -> String {
     find(&uid.to_string()).map_or(uid.to_string(), |(name, _)| name)
 }
 
-/// Returns the gid for a name or a number, if there is such a group.
+/// Returns the gid for a group name or a number; `None` if no group has that name.
 pub(crate) fn gid(group: &str) -> Option<u32> {
     let by_name = || getent("group", group, GROUP_TIMEOUT)?.split(':').nth(2)?.parse().ok();
     group.parse().ok().or_else(by_name)

@@ -45,7 +45,7 @@ pub fn fork() -> io::Result<Fork> {
             // SAFETY: setsid takes no argument. It fails only in a process group leader, which a
             // child is not.
             unsafe { libc::setsid() };
-            // A process keeps the file system of its working directory from being unmounted.
+            // Leave the working directory, or its file system could not be unmounted while we run.
             let _ = std::env::set_current_dir("/");
             Ok(Fork::Background(Background { starter: Some(writer) }))
         }
@@ -73,7 +73,8 @@ impl Starter {
     ///
     /// # Errors
     ///
-    /// Returns the error of the background process, or reports that it exited without one.
+    /// Returns the error of the background process, or reports that the process exited without an
+    /// error message.
     pub fn wait(mut self) -> Result<(), String> {
         let mut message = Vec::new();
         match self.background.read_to_end(&mut message) {
@@ -88,7 +89,8 @@ impl Starter {
     }
 }
 
-/// The process that keeps running. If it is dropped before it reports anything, the starter fails.
+/// The process that keeps running. If this value is dropped before success or failure was reported,
+/// the starter exits with an error.
 #[derive(Debug)]
 pub struct Background {
     /// The pipe to the process that the user started; `None` once success or failure was reported.

@@ -19,9 +19,9 @@ struct Limit {
 
 /// While this exists, every program that this process runs has a deadline.
 ///
-/// It is meant for read-only commands. The limit is global because their queries are spread over
-/// many modules. It is opt-in because other commands use those modules too, and would rather wait
-/// than fail.
+/// The limit is meant for hushwire's read-only commands. It is global because those commands run
+/// programs from many modules. It is opt-in because other commands use the same modules, and would
+/// rather wait than fail.
 pub(crate) struct TimeLimit(());
 
 impl TimeLimit {

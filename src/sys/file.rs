@@ -45,7 +45,7 @@ pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Ve
     let mut buffer = Vec::with_capacity(max_len + 1);
     let result = stream.take(max_len as u64 + 1).read_to_end(&mut buffer);
     // `Zeroizing` wipes a vector's entire capacity, which is large here. So return a copy of just
-    // the bytes that were read, and wipe those in the buffer.
+    // the bytes that were read, and wipe only that part of the large buffer.
     let bytes = Zeroizing::new(buffer.clone());
     buffer.as_mut_slice().zeroize();
     result?;
@@ -57,8 +57,8 @@ pub fn read_stream(stream: impl Read, max_len: usize) -> io::Result<Zeroizing<Ve
     Ok(bytes)
 }
 
-/// Replaces a file atomically. It gets this mode regardless of the umask, and missing directories
-/// are created.
+/// Replaces a file atomically. The new file gets `mode` regardless of the umask, and missing
+/// directories are created.
 ///
 /// # Errors
 /// The directory cannot be written to, or the disk is full. The file is then unchanged.
@@ -90,7 +90,8 @@ fn replace_as(path: &Path, content: &[u8], mode: u32, owner: Option<(u32, u32)>)
 
 /// Creates a directory and its missing parents, all with mode 0755 regardless of the umask.
 ///
-/// hushwire and Alertmanager run as users of their own, which must be able to read the files in it.
+/// hushwire and Alertmanager run as users of their own, and those users must be able to read the
+/// files in the directory.
 pub(crate) fn create_readable_directory(directory: &Path) -> io::Result<()> {
     // The recursion over the parents of a relative path ends at the empty path.
     if directory.as_os_str().is_empty() || directory.is_dir() {

@@ -60,11 +60,13 @@ pub(crate) fn read_response(mut stream: impl Read) -> io::Result<Response> {
             None => {}
         }
     };
-    // Some servers leave the connection open after the body.
+    // Stop at `Content-Length` instead of waiting for EOF, because some servers leave the
+    // connection open after the body.
     let limit = content_length.unwrap_or(usize::MAX).min(MAX_BODY_LEN + 1);
     let rest = limit.saturating_sub(response.body.len());
     match stream.take(rest as u64).read_to_end(&mut response.body) {
-        // A server that rejects a request without reading all of it resets the connection.
+        // A reset is not an error here: a server that rejects a request without reading all of it
+        // sends its response, and then resets the connection.
         Err(error) if error.kind() != ErrorKind::ConnectionReset => Err(error),
         _ if response.body.len() > MAX_BODY_LEN => {
             Err(io::Error::other("the response is too long"))

@@ -22,7 +22,7 @@ use super::sandbox::keep_across_exec;
 /// block forever.
 const ACCESS_TIMEOUT: u32 = 6;
 
-/// A user, its group and its supplementary groups. Only root can assume them.
+/// A user, its group and its supplementary groups. Only root can switch to these ids.
 #[derive(Clone)]
 pub(crate) struct Ids {
     uid: Uid,
@@ -41,8 +41,8 @@ impl Ids {
         Self { uid: Uid::from_raw(uid), gid: Gid::from_raw(gid), groups: None }
     }
 
-    /// Returns true if a process with these ids and no capability may not read a file, or search a
-    /// directory.
+    /// Returns true if a process with these ids and no capability is denied access to `path`. A
+    /// file must be readable, and a directory searchable.
     ///
     /// Returns false if this process cannot assume the ids.
     pub(crate) fn is_denied(&self, path: &Path) -> bool {
@@ -51,7 +51,7 @@ impl Ids {
     }
 
     /// Returns the result of accessat(2) for a process with these ids and capabilities; `None` if
-    /// this process cannot assume them, or the file system does not respond. Absolute paths and
+    /// this process cannot switch to them, or the file system does not respond. Absolute paths and
     /// links resolve from `root`, which requires `CAP_SYS_CHROOT`.
     pub(crate) fn access(
         &self,
@@ -83,7 +83,8 @@ impl Ids {
         };
         // The child exits before the exec, so the program does not matter.
         let mut child = Command::new("/");
-        // A blocked child must not keep a pipe of our caller open.
+        // Do not pass on our standard streams: a child that hangs on a dead file server would keep
+        // our caller's pipes open.
         child.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // SAFETY: after the fork, the closure makes system calls and allocates nothing.
         unsafe { child.pre_exec(check_access) };

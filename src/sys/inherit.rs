@@ -1,8 +1,8 @@
 //! Descriptors inherited from the process that started hushwire.
 //!
 //! `wg-quick` passes each descriptor's number in a separate environment variable; a service manager
-//! passes consecutive numbers with names (sd_listen_fds(3)). Take them before hushwire opens
-//! descriptors of its own, which could get the same numbers. The caller checks the kind of
+//! passes consecutive numbers with names (sd_listen_fds(3)). Take the descriptors before hushwire
+//! opens descriptors of its own, which could get the same numbers. The caller checks the kind of
 //! descriptor.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
@@ -19,7 +19,7 @@ use super::checked;
 /// while the first still uses it.
 static TAKEN_DESCRIPTORS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 
-/// Returns the owner of an inherited descriptor, and sets close-on-exec.
+/// Takes ownership of an inherited descriptor, and sets close-on-exec.
 ///
 /// **Nothing else in this process may own or use the descriptor.** This function cannot check that,
 /// and a second owner would go on using the number after it is closed or reused. So call it only at
@@ -28,7 +28,7 @@ static TAKEN_DESCRIPTORS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
 ///
 /// # Errors
 ///
-/// Fails if the descriptor is not open, is a standard one, or was taken before.
+/// Fails if the descriptor is not open, is standard input, output or error, or was taken before.
 #[doc(hidden)]
 pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
     let mut taken =
@@ -51,8 +51,8 @@ pub fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }
 
-/// Returns the descriptors of a service manager with their names, without those that cannot be
-/// taken. `count` is `$LISTEN_FDS`, `names` is `$LISTEN_FDNAMES`.
+/// Takes the descriptors that a service manager has passed, and returns each with its name. Skips
+/// any that [`take_descriptor`] refuses. `count` is `$LISTEN_FDS`, `names` is `$LISTEN_FDNAMES`.
 ///
 /// **Nothing else in this process may own or use the `count` descriptors from 3 on**, for the same
 /// reason as in [`take_descriptor`].

@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 
 use tracing::Level;
 
-/// Returns true if standard error is the journal. The first call must precede any sandbox.
+/// Returns true if standard error is the journal. The result is cached, and the first call must
+/// happen before the process enters a sandbox.
 pub(crate) fn is_standard_error() -> bool {
     // Compare the device and inode in `$JOURNAL_STREAM` with standard error, because a process
     // inherits the variable even if its standard error was redirected.

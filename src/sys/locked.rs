@@ -23,7 +23,8 @@ const STACK_WIPE_LEN: usize = 48 * 1024;
 /// The errno of the first refusal to protect a page; 0 if there was none.
 static FIRST_ERRNO: AtomicI32 = AtomicI32::new(0);
 
-/// Returns why a secret is not protected from swap or dumps; `None` if all secrets are protected.
+/// Returns the first error with which the kernel refused to keep a secret out of swap or dumps;
+/// `None` if all secrets are protected.
 pub fn refusal() -> Option<io::Error> {
     let errno = FIRST_ERRNO.load(Ordering::Relaxed);
     (errno != 0).then(|| io::Error::from_raw_os_error(errno))

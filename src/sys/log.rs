@@ -1,7 +1,7 @@
 //! The log on standard error, which never blocks on a slow reader.
 //!
 //! A pager, a stopped terminal or a hung process can leave standard error full. Gossip must not
-//! stop for that: lines are buffered, and once the buffer is full, further ones are dropped and
+//! stop for that: lines are buffered, and once the buffer is full, further lines are dropped and
 //! counted. Other processes, such as a shell, share standard error, so we must not set `O_NONBLOCK`
 //! on it.
 
@@ -83,11 +83,11 @@ pub fn finish() {
 
 struct Log {
     stderr: OwnedFd,
-    /// The pipe or terminal of `stderr`, reopened in non-blocking mode; `None` without permission
-    /// to open it.
+    /// The pipe or terminal of `stderr`, reopened in non-blocking mode; `None` if standard error is
+    /// neither a pipe nor a terminal, or could not be reopened.
     nonblocking_stderr: Option<OwnedFd>,
     buffer: Vec<u8>,
-    /// The number of lines that were dropped after the buffered ones.
+    /// The number of lines that were dropped since the buffer filled up.
     dropped_lines: u64,
 }
 

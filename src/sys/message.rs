@@ -42,7 +42,7 @@ impl Control {
         Self { align: [], bytes: [0; CONTROL_LEN] }
     }
 
-    /// Size of the buffer, and so the most that the kernel may write to it.
+    /// Size of the buffer, which limits how many bytes the kernel may write.
     pub(super) const LEN: usize = CONTROL_LEN;
 
     /// Adds the packet information that makes a datagram leave from `source`.

@@ -5,8 +5,9 @@
 //! protocol, the configuration or a policy, and no bytes from the kernel or a peer can cause a
 //! panic.
 //!
-//! A file with `unsafe` code has `#![expect(unsafe_code)]` at its top. A file with submodules has
-//! the attribute on each such function instead, because the submodules would inherit it.
+//! A file with `unsafe` code has `#![expect(unsafe_code)]` at its top. A file with submodules puts
+//! the attribute on each function with `unsafe` code instead, because the submodules would inherit
+//! a file-level attribute.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -87,7 +88,8 @@ pub(crate) fn readable<T: AsRawFd + Into<OwnedFd>>(fd: T) -> std::io::Result<Asy
 pub(crate) fn discard_input(fd: BorrowedFd<'_>) -> bool {
     let mut buffer = [0; 4096];
     let is_input = |_: &u8| rustix::io::read(fd, &mut buffer) != Err(rustix::io::Errno::AGAIN);
-    // A flood must not stall the caller: the next call reads the rest.
+    // Limit the number of reads, so that a flood cannot stall the caller. The next call reads the
+    // rest.
     (0..100).take_while(is_input).count() > 0
 }
 

@@ -29,7 +29,7 @@ impl Namespace {
     /// # Errors
     /// The kernel's error; `EINVAL` if the file is not a namespace.
     pub fn open(path: &Path) -> io::Result<Self> {
-        // Non-blocking, because the path may name a pipe.
+        // Use `O_NONBLOCK`, because opening would block if the path names a pipe.
         let flags = libc::O_NONBLOCK;
         let file = File::options().read(true).custom_flags(flags).open(path)?;
         match rustix::fs::fstatfs(&file)?.f_type == libc::NSFS_MAGIC {

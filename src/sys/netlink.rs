@@ -39,7 +39,7 @@ const SEND_BUFFER: usize = 16 << 20;
 
 /// A netlink socket of the network namespace in which it was opened.
 ///
-/// While it is open, the namespace stays alive, even after its container has exited.
+/// While the socket is open, the namespace stays alive, even after its container has exited.
 #[derive(Debug)]
 pub struct Netlink(OwnedFd);
 
@@ -52,8 +52,8 @@ impl Netlink {
     /// Opens a socket for nftables.
     pub fn netfilter() -> io::Result<Self> {
         let new = Self::open(Some(NETFILTER))?;
-        // Enlarging the buffer needs CAP_NET_ADMIN. Without it the socket still works, but a large
-        // transaction does not fit.
+        // Enlarging the buffer needs CAP_NET_ADMIN. With the default buffer the socket still works,
+        // but a large transaction does not fit.
         let _ = sockopt::set_socket_send_buffer_size_force(&new.0, SEND_BUFFER);
         Ok(new)
     }
@@ -136,8 +136,8 @@ struct KernelMessage<'a> {
 }
 
 impl<'a> KernelMessage<'a> {
-    /// Parses the `struct nlmsghdr` at the start of these bytes, and takes the body that it
-    /// announces.
+    /// Parses the `struct nlmsghdr` at the start of these bytes, and the body that follows the
+    /// header.
     fn parse(bytes: &'a [u8]) -> io::Result<Self> {
         let length = u32::from_ne_bytes(bytes_at(bytes, offset_of!(nlmsghdr, nlmsg_len))?);
         Ok(Self {
@@ -179,11 +179,11 @@ fn messages_in(mut rest: &[u8]) -> impl Iterator<Item = io::Result<KernelMessage
     })
 }
 
-/// Returns the sequence number of this process's requests. Notifications repeat it, so that the
-/// process recognizes its own changes.
+/// Returns the sequence number of this process's requests. The kernel copies the number into its
+/// notifications, so this process can recognize its own changes.
 ///
-/// The number is the PID with the top bit set. The PID alone could collide with the numbers of
-/// `nft`, which counts from 0, because hushwire has PID 1 in a container.
+/// The number is the PID with the top bit set. The PID alone could collide with the sequence
+/// numbers of `nft`, which start at 0: in a container, hushwire has PID 1.
 fn own_sequence_number() -> u32 {
     1 << 31 | std::process::id()
 }
@@ -276,7 +276,8 @@ impl TableMonitor {
     /// Reads all notifications. Returns true if another process has changed a table whose name
     /// begins with `prefix`.
     ///
-    /// The kernel drops notifications when there are too many. That counts as a change.
+    /// If the kernel has dropped notifications because there were too many, this returns true as
+    /// well.
     pub fn has_changed(&self, prefix: &str) -> io::Result<bool> {
         let mut has_changed = false;
         let is_foreign_change = |message: KernelMessage<'_>| {
@@ -338,8 +339,8 @@ impl LinkMonitor {
         Ok(monitor)
     }
 
-    /// Returns new notifications. If some were lost, the kernel lists all existing interfaces
-    /// again.
+    /// Returns new notifications. If the kernel has dropped some, this requests all existing
+    /// interfaces again, and returns them too.
     pub fn read(&self) -> io::Result<Vec<Link>> {
         let mut links = Vec::new();
         loop {

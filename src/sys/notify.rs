@@ -1,4 +1,5 @@
-//! Messages to the service manager, which also stores descriptors for the next start: sd_notify(3).
+//! Sends messages to the service manager, and stores descriptors there for the next start
+//! (sd_notify(3)).
 //!
 //! A message is one datagram of lines `NAME=VALUE`. The socket is opened at startup, because the
 //! process may lack the privileges to open it later.
@@ -53,7 +54,7 @@ impl Notifier {
     }
 
     /// Stores a copy of a descriptor with the service manager, replacing any descriptor of the same
-    /// name. The next start of this service inherits it, if the unit sets
+    /// name. The next start of this service inherits the descriptor, if the unit sets
     /// `FileDescriptorStoreMax=`.
     ///
     /// # Errors

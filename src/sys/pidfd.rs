@@ -10,7 +10,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::namespace::Namespace;
 
-/// A process. Its PID can be reused, but this value never refers to another process.
+/// A handle to a process. Even if the PID is reused, the handle never refers to another process.
 #[derive(Clone, Debug)]
 pub struct PidFd {
     number: i32,
@@ -70,7 +70,7 @@ impl PidFd {
         let opened = Namespace::open(&self.path());
         // An exiting process drops its namespaces before its pidfd becomes readable, but still has
         // its directory in /proc. If that directory is missing too, the process may be running but
-        // hidden from us, which is an error.
+        // hidden from us, so the error is returned.
         let is_exiting =
             opened.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
                 && Path::new(&format!("/proc/{}", self.number)).exists();

@@ -1,5 +1,5 @@
-//! Signal handling for a process that stands in for the child that it supervises, or that must
-//! finish a change before it exits.
+//! Signal handling for a supervisor, which forwards signals to its child and exits as the child
+//! does, and for a process that must finish a change before it exits.
 //!
 //! The signals are blocked instead of handled, so that a signal that arrives just before an exec is
 //! not lost.

@@ -12,8 +12,8 @@ use rustix::thread::{CapabilitySet, set_no_new_privs};
 use super::impersonate::Ids;
 use super::sandbox::{keep_across_exec, keep_only};
 
-/// Makes a command start with `no_new_privs`, with these ids, and with only these capabilities.
-/// Without ids, it keeps the current ones, and gets no capability.
+/// Makes a command start with `no_new_privs`, with these ids, and with only these capabilities. If
+/// `ids` is `None`, the command keeps our ids and gets no capability.
 pub(crate) fn drop_privileges_in(
     command: &mut Command,
     ids: Option<Ids>,
@@ -47,14 +47,16 @@ pub(crate) fn supervise(command: &mut Command) {
     let detach = move || -> io::Result<()> {
         setsid()?;
         set_parent_process_death_signal(Some(Signal::TERM))?;
-        // No signal would come if the supervisor has died since the fork.
+        // Fail if the supervisor has already died since the fork, because SIGTERM would then never
+        // arrive.
         if getppid() == Some(supervisor) { Ok(()) } else { Err(Errno::SRCH.into()) }
     };
     // SAFETY: between fork and exec, the closure makes system calls and allocates nothing.
     unsafe { command.pre_exec(detach) };
 }
 
-/// Restores the default action of SIGCHLD. While it is ignored, the kernel discards exit statuses.
+/// Restores the default action of SIGCHLD. While SIGCHLD is ignored, the kernel discards the exit
+/// statuses of child processes.
 pub(crate) fn keep_exit_statuses() {
     // SAFETY: no handler is installed.
     unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };

@@ -12,7 +12,7 @@ use super::udp::{Family, LOW_PORT_FIX, set_fwmark};
 /// Length of the accept queue. The kernel responds to further connections statelessly (SYN
 /// cookies).
 const BACKLOG: i32 = 1024;
-/// Maximum unsent bytes in a socket. More would delay the datagrams behind them.
+/// Maximum number of unsent bytes in a socket. A longer queue would delay each new datagram.
 const MAX_UNSENT_BYTES: libc::c_int = 32 << 10;
 
 /// Listens on a port for IPv4 and IPv6, in the network namespace of the calling thread. Accepted

@@ -60,7 +60,7 @@ impl Tun {
         Self::from_claimed(device).map_err(CreateError::Interface)
     }
 
-    /// Returns a second descriptor, which keeps the interface alive as the first one does.
+    /// Duplicates the descriptor. The interface exists for as long as either descriptor is open.
     ///
     /// # Errors
     ///
@@ -98,9 +98,10 @@ impl Tun {
     pub fn from_fd(fd: OwnedFd) -> io::Result<Self> {
         let tun = Self::from_claimed(fd)?;
         // Check for IFF_NO_PI by writing four zero bytes, because TUNGETIFF reports IFF_NOFILTER in
-        // the same bit. Without IFF_NO_PI, the bytes are the packet information of an empty packet.
-        // With it, they are a packet of IP version 0, which drivers/net/tun.c (`tun_get_user`)
-        // refuses with EINVAL. The interface counts one dropped packet.
+        // the same bit. Without IFF_NO_PI, the kernel reads the bytes as the packet information of
+        // an empty packet. With IFF_NO_PI, it reads them as a packet of IP version 0, which
+        // drivers/net/tun.c (`tun_get_user`) refuses with EINVAL. The interface counts one dropped
+        // packet.
         match tun.send(&VnetHeader::default(), std::iter::once(&[0; 4][..])) {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(tun),
             _ => Err(invalid(
@@ -152,12 +153,12 @@ impl Tun {
 
     /// Writes one packet, which may be a GSO packet, to the local network stack.
     ///
-    /// Its parts are written back to back; those after the first [`MAX_PARTS`] are ignored.
+    /// The packet is the concatenation of `parts`. Parts after the first [`MAX_PARTS`] are ignored.
     ///
     /// # Errors
     ///
     /// `EIO` while the interface is down, `EBADFD` once it is deleted, `EINVAL` if the bytes are
-    /// not an IP packet or do not fit the header.
+    /// not an IP packet or do not match the virtio header.
     pub fn send<'a>(
         &self,
         header: &VnetHeader,
@@ -262,7 +263,7 @@ fn enable_offloads(fd: BorrowedFd<'_>) -> io::Result<Offload> {
 
 /// The result of TUNGETIFF.
 pub(super) struct Interface {
-    /// The current name of its interface.
+    /// The current name of the interface.
     pub(super) name: String,
     flags: i32,
 }
@@ -326,7 +327,8 @@ pub fn owner(name: &str) -> Option<Owner> {
     owners.min_by_key(|owner| !owner.here)
 }
 
-/// Opens the network namespace of the TUN with this name that another process holds.
+/// Finds the TUN `name` among the descriptors of process `pid`, and opens the TUN's network
+/// namespace.
 ///
 /// This needs Linux 5.6, `CAP_SYS_PTRACE` and `CAP_NET_ADMIN`.
 pub(crate) fn namespace_held_by(pid: u32, name: &str) -> Option<OwnedFd> {

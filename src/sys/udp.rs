@@ -27,7 +27,7 @@ pub use receive::Received;
 ///
 /// The kernel doubles this value and charges 2,304 bytes for a full datagram, so 7,200 datagrams
 /// fit. That is enough for all gossip that is resent after an outage, and for what many TCP streams
-/// send while the packet loop waits for a CPU. A larger buffer would delay gossip on a slow
+/// send while the packet loop waits for a CPU. An even larger buffer would delay gossip on a slow
 /// machine, because gossip queues behind the other datagrams.
 const RECEIVE_BUFFER: libc::c_int = 8 << 20;
 /// Size of a socket's send buffer, in bytes. It is smaller than the receive buffer, because on a
@@ -196,8 +196,9 @@ impl Udp {
     /// from the endpoint's sticky source. If the kernel refuses that address, they leave from the
     /// route's default source, as in drivers/net/wireguard/socket.c.
     ///
-    /// The kernel refuses a source address that was removed, but still accepts it after its route
-    /// has moved. The tunnel therefore forgets the sticky source whenever it repeats a handshake.
+    /// The kernel refuses a source address that was removed, but not one that is merely outdated
+    /// because the route to the peer has moved. The tunnel therefore forgets the sticky source
+    /// whenever it repeats a handshake.
     ///
     /// # Errors
     /// The error of sendmsg(2): `WouldBlock` if the send buffer is full. `Unsupported` without a
@@ -386,8 +387,8 @@ fn is_source_error(error: &io::Error) -> bool {
 
 /// Returns true if the kernel refused several datagrams in one call but may send them one by one.
 ///
-/// The interface has no checksum offload (`EIO`), or the path has a smaller MTU (`EINVAL`, since
-/// Linux 6.14 `EMSGSIZE`): `udp_send_skb` in net/ipv4/udp.c.
+/// `EIO` means that the interface has no checksum offload. `EINVAL`, or `EMSGSIZE` since Linux
+/// 6.14, means that a segment exceeds the path MTU. See `udp_send_skb` in net/ipv4/udp.c.
 fn is_segmentation_error(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EIO | libc::EINVAL | libc::EMSGSIZE))
 }

@@ -67,8 +67,8 @@ impl User {
         Some(Self { groups: accounts::gids_of(user).unwrap_or(found.groups), ..found })
     }
 
-    /// Returns the user for a uid that has no account. Docker runs such a user with gid 0, so its
-    /// storage belongs to that group too.
+    /// Returns the user for a uid that has no account. Docker runs such a user with gid 0, so the
+    /// files that the user has stored belong to group 0 too.
     fn without_account(uid: &str) -> Option<Self> {
         Some(Self { uid: parse_id(uid)?, gid: 0, groups: Vec::new(), home: "/".to_owned() })
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use rustix::event::Timespec;
 use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags};
 
-/// The longest time between two calls of [`feed`]. It is longer than the keepalive interval, so
-/// that feeding needs no wakeup of its own.
+/// The longest time between two calls of [`feed`]. It is longer than the keepalive interval, so the
+/// process can feed the timer when it wakes up for a keepalive anyway.
 pub(crate) const FEED_INTERVAL: Duration = Duration::from_millis(1100);
 /// The time after [`feed`] at which the timer expires.
 const TIMEOUT: Timespec = Timespec { tv_sec: 1, tv_nsec: 500_000_000 };

@@ -1,6 +1,7 @@
 //! Restricts a process to some files with Landlock, which applies to root as well.
 //!
-//! A rule applies to a file, not to its name: a file that replaces it is not covered.
+//! A rule applies to a file, not to its name. If the file is replaced, the rule does not cover the
+//! new file.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -45,8 +46,8 @@ fn build(files: &Files) -> Result<Landlock, RuleError> {
         rules = allow(rules, directory, read | AccessFs::RemoveFile)?;
     }
     rules = allow(rules, Path::new("/dev/null"), AccessFs::ReadFile | AccessFs::WriteFile)?;
-    // The static binary does not find the C library's getrandom() by name, and reads these files
-    // instead.
+    // The static binary cannot look up the C library's getrandom() at run time, so it reads random
+    // bytes from these files instead.
     for source in ["/dev/urandom", "/dev/random"] {
         rules = allow(rules, Path::new(source), AccessFs::ReadFile.into())?;
     }
@@ -110,7 +111,8 @@ pub(super) fn hide(paths: &[PathBuf]) -> io::Result<()> {
 }
 
 /// Restricts the calling thread and its future threads and children to the Unix sockets at or below
-/// some paths. Linux can do this since 7.1, and deny abstract sockets since 6.12.
+/// some paths. Restricting sockets by path needs Linux 7.1, and denying abstract sockets needs
+/// Linux 6.12.
 ///
 /// # Errors
 ///

@@ -35,8 +35,8 @@ const ARCHITECTURE: u32 = {
 /// The number of `fchmodat2`, the first system call that is newer than the deny list. All calls
 /// from this number on are denied, which includes the x32 ABI.
 const FIRST_UNKNOWN_CALL: u32 = 452;
-/// The first number of 32-bit ARM's private system calls, such as `set_tls`. They are exempt from
-/// [`FIRST_UNKNOWN_CALL`].
+/// The first number of 32-bit ARM's private system calls, such as `set_tls`. They are allowed
+/// although their numbers are above [`FIRST_UNKNOWN_CALL`].
 const ARM_PRIVATE: u32 = 0x000f_0000;
 
 // The `libc` crate lacks these constants for some architectures. Their values are the same on all
@@ -124,7 +124,8 @@ fn isolation_rules() -> [Rule; 4] {
             libc::SYS_socket,
             families.map(|family| Condition::IsNot(argument(0), family as u32)).into(),
         ),
-        // Deny socketpair too, because its datagram sockets can send to any other Unix socket.
+        // Deny socketpair too, because a datagram socket from such a pair can send to any other
+        // Unix socket.
         (libc::SYS_socketpair, Vec::new()),
         (libc::SYS_execve, Vec::new()),
         (libc::SYS_execveat, Vec::new()),
@@ -259,8 +260,8 @@ const ALWAYS_DENIED: &[c_long] = &[
     libc::SYS_truncate,
 ];
 
-/// Compiles the rules to a classic BPF program. Calls outside `allow_list`, if there is one, are
-/// denied too.
+/// Compiles the rules to a classic BPF program. If `allow_list` is given, calls that are not in it
+/// are denied too.
 fn compile(rules: &[Rule], allow_list: Option<&[c_long]>) -> Vec<sock_filter> {
     let instruction = |code: u32, k, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     let load = |Word(offset)| instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);

@@ -1,8 +1,10 @@
-//! Marks the resolver, so that the control socket, which reveals the private key, can refuse it.
+//! Marks the resolver process, so that the control socket can refuse its connections. The control
+//! socket reveals the private key.
 //!
-//! The resolver runs as the worker's user, and needs Unix sockets for nscd, Avahi and
-//! systemd-resolved. The mark is a hard `RLIMIT_LOCKS` of 0: Linux does not enforce that limit,
-//! children inherit it, and no process without a capability can raise it again.
+//! File permissions cannot keep the resolver out, because it runs as the worker's user. Nor can it
+//! be denied Unix sockets, which it needs for nscd, Avahi and systemd-resolved. The mark is a hard
+//! `RLIMIT_LOCKS` of 0: Linux does not enforce that limit, children inherit it, and no process
+//! without a capability can raise it again.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;

@@ -1,7 +1,7 @@
 //! Takes over sockets that an earlier process has bound, with the datagrams queued in them.
 //!
-//! Family, type, protocol, port and network namespace must be those that [`Udp::bind`] would give;
-//! all other options are set again.
+//! A socket must have the family, type, protocol, port and network namespace that [`Udp::bind`]
+//! would give it. All other options are set again.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
