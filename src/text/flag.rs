@@ -1,6 +1,7 @@
 //! Long flags on a command line, in both spellings: `--flag=value` and `--flag value`.
 //!
-//! It knows no program's flags, so the caller must know that a flag takes a value.
+//! This module does not know which flags a program has, so the caller must know that a flag takes a
+//! value.
 
 use std::ffi::OsStr;
 use std::ops::Range;
@@ -25,7 +26,8 @@ pub(crate) fn value<'a>(words: &'a [impl AsRef<OsStr>], name: &str) -> Option<&'
     }
 }
 
-/// Returns the positions of the first flag with this name and of its value: one word, or two.
+/// Returns the index range of the first flag with this name, including its value: one word for
+/// `--flag=value`, and two for `--flag value`.
 pub(crate) fn find(words: &[impl AsRef<OsStr>], name: &str) -> Option<Range<usize>> {
     words.iter().enumerate().find_map(|(at, word)| {
         match word.as_ref().as_bytes().strip_prefix(name.as_bytes())? {

@@ -60,8 +60,8 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
     Ok(at..=if is_minute { at + 59 } else { at })
 }
 
-/// Formats a Unix time as a time of day. Adds the date or the zone if it differs from the date or
-/// zone of the reference time `context`.
+/// Formats a Unix time as a time of day. Adds the date if it differs from the date of the reference
+/// time `context`, and the zone if the UTC offsets differ.
 pub(crate) fn format(unix: u64, context: u64, zone: &TimeZone) -> String {
     let [at, context] = [unix, context].map(|seconds| timestamp(seconds.cast_signed()));
     let local = zone.to_datetime(at);
@@ -114,8 +114,8 @@ impl TimeArg {
     /// Parses a time. Also returns the zone name in the text, unless the text has a UTC offset too.
     pub(crate) fn parse(text: &str) -> Result<(Self, Option<&str>), String> {
         let words = text.split(|c: char| c.is_whitespace() || ",\"'[]()".contains(c));
-        // Ignore the monotonic clock that Go appends (`m=+1.5`), and a log's key before the time
-        // (`ts=`).
+        // Ignore the monotonic clock that Go appends (`m=+1.5`), and the key that precedes the time
+        // in a log line (`ts=`).
         let words = words.filter(|word| !word.starts_with("m="));
         let words: Vec<_> = words.filter_map(|word| word.rsplit('=').next()).collect();
         let words: Vec<_> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -154,8 +154,8 @@ impl TimeArg {
                     }
                     Day::On(date) => [Some(date), None, None],
                 };
-                // When daylight saving time ends, an hour occurs twice. When it begins, one is
-                // skipped.
+                // When daylight saving time ends, an hour occurs twice. When it begins, an hour is
+                // skipped. So a local time matches zero, one or two instants.
                 let occurrences = dates.into_iter().flatten().flat_map(|date| {
                     let civil = date.to_datetime(time);
                     let zone = &zone;
@@ -248,7 +248,8 @@ struct Clock {
 }
 
 impl<'a> Fields<'a> {
-    /// Adds a word; `None` if it is invalid, or repeats a field.
+    /// Parses a word into its field. Returns `None` if the word is invalid, or the field is already
+    /// set.
     fn add(&mut self, word: &'a str) -> Option<()> {
         let lower = word.to_ascii_lowercase();
         let position = |names: &str| {
@@ -332,7 +333,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Sets a field; `None` if it has a value already.
+/// Sets a field. Returns `None` if the field already had a value.
 fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
