@@ -49,7 +49,7 @@ pub(crate) struct LiveCluster {
     pub(crate) is_proxied: bool,
     /// True if the member does not answer yet, so that we infer the cluster from its
     /// `--cluster.peer` flags.
-    pub(crate) is_assumed: bool,
+    pub(crate) is_inferred_from_flags: bool,
 }
 
 /// A setup in which members do not answer through the tunnel before they have moved.
@@ -110,7 +110,8 @@ impl LiveCluster {
         flags.gossip_port()?;
         let Some(local) = LocalMember::of(process, config) else {
             // Alertmanager does not answer yet, so assume that its configured peers are alive.
-            let inferred_cluster = Self { exception: None, is_proxied: false, is_assumed: true };
+            let inferred_cluster =
+                Self { exception: None, is_proxied: false, is_inferred_from_flags: true };
             return (!peer_flags_outside_overlay(&flags, config).is_empty())
                 .then_some(inferred_cluster);
         };
@@ -119,7 +120,11 @@ impl LiveCluster {
         // An exception does not matter for the last member to move. That member will join the
         // others on the overlay, wherever it listened before.
         let is_live = !others.is_empty() || is_last_to_move && exception.is_none();
-        (is_live && !is_cut_off).then_some(Self { exception, is_proxied, is_assumed: false })
+        (is_live && !is_cut_off).then_some(Self {
+            exception,
+            is_proxied,
+            is_inferred_from_flags: false,
+        })
     }
 }
 

@@ -156,9 +156,11 @@ impl Standing {
             return Ok(alone);
         }
 
-        if let Some(LiveCluster { exception, is_assumed, .. }) = LiveCluster::of(process, config) {
+        if let Some(LiveCluster { exception, is_inferred_from_flags, .. }) =
+            LiveCluster::of(process, config)
+        {
             let outside = Self { state: State::Outside, exception, ..alone };
-            return if is_assumed { Err(no_answer()) } else { Ok(outside) };
+            return if is_inferred_from_flags { Err(no_answer()) } else { Ok(outside) };
         }
         match process.in_its_netns(|| observed.members(&flags.label())) {
             // The member lists others after all: it is in the middle of a migration, or its cluster

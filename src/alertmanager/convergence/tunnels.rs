@@ -103,7 +103,7 @@ impl TunnelCheck {
         }
 
         if progress.missing.is_empty() {
-            progress.missing = self.await_daemon_probes(&own, status, &targets, now);
+            progress.missing = self.pending_daemon_probes(&own, status, &targets, now);
         } else {
             self.fault_free_since = None;
         }
@@ -143,7 +143,7 @@ impl TunnelCheck {
     }
 
     /// Returns the conditions that the daemons' reports and periodic probes have not confirmed yet.
-    fn await_daemon_probes(
+    fn pending_daemon_probes(
         &mut self,
         own: &Member,
         status: &DaemonState,

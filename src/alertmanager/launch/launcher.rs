@@ -38,8 +38,8 @@ const SHELL: &str = "/bin/sh";
 pub(crate) struct Launcher {
     pub(crate) invocation: Invocation,
     /// The launcher's own command line without Alertmanager's command, quoted for a shell.
-    pub(crate) own_line: String,
-    pub(crate) sources: Sources,
+    pub(crate) launcher_command_line: String,
+    pub(crate) membership_sources: Sources,
     pub(crate) deployment: Deployment,
     pub(crate) migration: Option<Migration>,
     /// True if the value of an existing `--cluster.peer-name` is replaced with the name in this
@@ -57,7 +57,8 @@ impl Launcher {
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
         let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
         self.wait_for_overlay(wait, &signals);
-        if let Some(hint) = container_hints::missing_overlay(&self.sources, &self.deployment, wait)
+        if let Some(hint) =
+            container_hints::missing_overlay(&self.membership_sources, &self.deployment, wait)
         {
             log(&hint);
         }
@@ -88,7 +89,7 @@ impl Launcher {
     /// Returns the command as a shell line, and warnings if the command would not put Alertmanager
     /// on the overlay now.
     pub(crate) fn dry_run(&self) -> (String, Vec<String>) {
-        let membership = self.sources.find();
+        let membership = self.membership_sources.find();
         let mut words = vec![self.program().to_owned()];
         if let Some(Refusal { cause, fix, .. }) = self.refusal(&membership) {
             words.extend(self.unchanged_arguments());
@@ -103,7 +104,7 @@ impl Launcher {
             warnings.push(format!("for now, Alertmanager would run alone: {problem}"));
         }
         if let Some(wrapper) = &self.invocation.wrapper {
-            let advice = wrapper.advice(&self.own_line);
+            let advice = wrapper.advice(&self.launcher_command_line);
             warnings.push(format!("the flags may not reach Alertmanager. To be safe, {advice}"));
         }
         (shell_line(&words), warnings)
@@ -248,7 +249,7 @@ impl Launcher {
 
     /// Returns true if an interface has the member's address.
     fn has_overlay(&self) -> bool {
-        self.sources.find().is_ok_and(|membership| membership.is_assigned())
+        self.membership_sources.find().is_ok_and(|membership| membership.is_assigned())
     }
 
     /// Returns true if the launcher can supervise Alertmanager, and restart it with other flags.
@@ -311,8 +312,9 @@ impl Launcher {
 
     /// Returns the membership if Alertmanager can safely start with it. The error says why not.
     fn check(&self) -> Result<Membership, String> {
-        let membership = self.sources.find().map_err(|problem| {
-            let awaits_tunnel = self.deployment.is_run() && self.sources.is_unpublished();
+        let membership = self.membership_sources.find().map_err(|problem| {
+            let awaits_tunnel =
+                self.deployment.is_run() && self.membership_sources.is_unpublished();
             if awaits_tunnel { "the tunnel has not started".to_owned() } else { problem }
         })?;
         // Without the interface, only the firewall keeps gossip off the default route.
@@ -385,7 +387,8 @@ impl Launcher {
         let new_flags = self.cluster_flags(membership, step);
         let mut line = format!("{summary}: set {}", shell_line(&new_flags));
         if let Some(wrapper) = &self.invocation.wrapper {
-            let advice = Advice::FixWrapper.or(&self.deployment, wrapper.advice(&self.own_line));
+            let advice = Advice::FixWrapper
+                .or(&self.deployment, wrapper.advice(&self.launcher_command_line));
             let outcome = match wrapper.why_not_add_flags() {
                 Some(reason) => format!("{reason}, so no flag was added"),
                 None => format!("it may not pass on {}", shell_line(&new_flags)),

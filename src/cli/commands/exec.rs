@@ -128,8 +128,8 @@ pub(super) fn run(
 
     let launcher = Launcher {
         invocation: Invocation::parse(&arguments.command, &inherited),
-        own_line: shell_line(own_arguments),
-        sources: Sources {
+        launcher_command_line: shell_line(own_arguments),
+        membership_sources: Sources {
             name: arguments.name.clone(),
             published: published.collect(),
             config: config.to_owned(),

@@ -98,7 +98,7 @@ pub(super) fn wait_until_movable(
             return if is_gone { Ok(false) } else { Err(NotJoined::Yet(vec![cause])) };
         };
 
-        if !cluster.is_assumed {
+        if !cluster.is_inferred_from_flags {
             time_left_when_seen = Some(time_left);
         }
         match cluster.exception {
