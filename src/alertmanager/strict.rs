@@ -12,7 +12,7 @@ use super::observe::sockets::{Socket, Sockets};
 use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::deployment::Deployment;
-use crate::overlay::{self, Confined, Users};
+use crate::overlay::{self, StrictRules, Users};
 use crate::sys::accounts;
 
 /// Derives the firewall rules of one network namespace from its sockets.
@@ -51,7 +51,7 @@ impl Confinement {
         config: &Config,
         sockets: &Sockets,
         expects_member: bool,
-    ) -> Option<Confined> {
+    ) -> Option<StrictRules> {
         if *strict == Strict::Off {
             return None;
         }
@@ -92,7 +92,7 @@ impl Confinement {
         };
         let mut outside = on_port().filter(is_outside).filter(is_confined);
 
-        Some(Confined {
+        Some(StrictRules {
             exposed: sockets.gossiping().filter(is_outside).filter(is_confined).map(ip).collect(),
             foreign: others.filter(is_outside).map(ip).collect(),
             blocks_tls: member.is_none() && expects_member && outside.any(replaces_member),
@@ -164,7 +164,7 @@ pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
 }
 
 /// Returns the rules for this process's namespace, based on its current sockets.
-pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<Confined> {
+pub(crate) fn confined_now(strict: &Strict, config: &Config) -> Option<StrictRules> {
     // Ignore a failure to list the sockets; the daemon's parent process logs a warning about that.
     let sockets = Sockets::list(config.gossip_port()).unwrap_or_default();
     let expects_member = config.interface.has_alertmanager && !is_interface_in_other_netns(config);

@@ -27,7 +27,7 @@ const PORT_ON_HOST: &str =
 
 /// Returns the advice for moving a member to the overlay. On a host it covers both a service and a
 /// container, because the daemon does not know how the member is run.
-pub(crate) fn how_to_move(deployment: &Deployment) -> String {
+pub(crate) fn migration_advice(deployment: &Deployment) -> String {
     let on_host = "run `hushwire attach UNIT` for a service, or `hushwire doctor` for a container";
     Advice::MoveMember.or(deployment, on_host)
 }
@@ -136,7 +136,7 @@ impl Warning {
 
     /// Returns the warning that an Alertmanager is outside the overlay.
     pub(crate) fn outside(outside: Outside, deployment: &Deployment) -> Self {
-        let fix = how_to_move(deployment);
+        let fix = migration_advice(deployment);
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \

@@ -29,12 +29,12 @@ pub use device::{InterfaceState, interface_state, make_bare, name_conflict};
 pub use error::Error;
 pub(crate) use firewall::fast_start::JoinSignal;
 pub(crate) use firewall::probe::protects;
-pub(crate) use firewall::strict::{Confined, Users};
+pub(crate) use firewall::strict::{StrictRules, Users};
 pub use firewall::tables::{
     close_addresses, has_firewall, install_firewall, remove_firewall, remove_firewalls,
     remove_legacy,
 };
-pub(crate) use firewall::tables::{install_confining, installed_strict};
+pub(crate) use firewall::tables::{install_firewall_with_strict, installed_strict};
 pub use firewall::{ALL_TABLES, table_name};
 pub(crate) use foreign::addresses_of_others_in;
 pub use foreign::{addresses_of_others, is_hushwires};

@@ -14,7 +14,7 @@ use super::firewall::Firewall;
 use super::firewall::tables::remove_firewall;
 use super::foreign;
 use super::routing::{ipsec, policy_rules};
-use super::{Confined, Error, NetnsTarget, Overlay, State};
+use super::{Error, NetnsTarget, Overlay, State, StrictRules};
 use crate::health::status::Refused;
 use crate::net::ip::is_single;
 use crate::sys::namespace::{self, Namespace};
@@ -87,7 +87,7 @@ impl Reconciler {
 
     /// Declares the rules of `strict`: `here` for hushwire's own namespace, and `there` for the
     /// interface's namespace. `there` is unused while the two are the same namespace.
-    pub(crate) fn confine(&mut self, [here, there]: [Option<Confined>; 2]) {
+    pub(crate) fn confine(&mut self, [here, there]: [Option<StrictRules>; 2]) {
         self.own_firewall.confine(here);
         self.target_firewall.confine(there);
     }

@@ -47,7 +47,7 @@ use super::nftables::{
     ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN,
     SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
 };
-use super::strict::Confined;
+use super::strict::StrictRules;
 use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, host_prefix, own_addresses, probe};
 use crate::net::ip::is_single;
 use crate::overlay::{Overlay, group};
@@ -83,7 +83,7 @@ pub(super) fn table(
     name: &str,
     overlay: &Overlay,
     interface_addresses: &[IpNet],
-    strict_rules: Option<&Confined>,
+    strict_rules: Option<&StrictRules>,
     features: Features,
 ) -> Table {
     let builder = Builder {

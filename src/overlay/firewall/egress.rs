@@ -21,7 +21,7 @@ use super::nftables::{
     ACCEPT, DPORT, DROP, Field, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table,
     counter, goto, is, jump,
 };
-use super::strict::{self, Confined};
+use super::strict::{self, StrictRules};
 
 /// The inputs of the rules for outgoing gossip.
 pub(crate) struct Egress<'a> {
@@ -32,7 +32,7 @@ pub(crate) struct Egress<'a> {
     pub(crate) own_addresses: &'a [IpNet],
     /// The addresses and subnets that may be reached only through the interface.
     pub(crate) closed_networks: &'a BTreeSet<IpNet>,
-    pub(crate) strict_rules: Option<&'a Confined>,
+    pub(crate) strict_rules: Option<&'a StrictRules>,
     /// False if the kernel has no `reject` expression. Packets are then dropped instead of
     /// rejected.
     pub(crate) can_reject: bool,

@@ -34,7 +34,7 @@ use crate::net::ip::is_single;
 use crate::sys::netlink::Netlink;
 use chains::{Features, table};
 use nftables::Table;
-use strict::Confined;
+use strict::StrictRules;
 
 /// The prefix of the table names.
 const PREFIX: &str = "hushwire_";
@@ -63,7 +63,7 @@ const STRAY_COUNTER: &str = "stray";
 #[derive(Clone, Debug)]
 pub struct Firewall {
     table: String,
-    strict_rules: Option<Confined>,
+    strict_rules: Option<StrictRules>,
     /// The kernel's listing of the table after the last installation.
     installed_listing: Option<Vec<Vec<u8>>>,
     /// The last nftables generation in which the table was intact and no stale table existed.
@@ -159,7 +159,7 @@ impl Firewall {
 
     /// Declares the rules of `strict`, which the next correction installs. `None` turns `strict`
     /// off.
-    pub(super) fn confine(&mut self, strict_rules: Option<Confined>) {
+    pub(super) fn confine(&mut self, strict_rules: Option<StrictRules>) {
         if self.strict_rules != strict_rules {
             self.strict_rules = strict_rules;
             self.invalidate();

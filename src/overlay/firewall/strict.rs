@@ -70,7 +70,7 @@ impl Users {
 /// The rules of `strict` in one network namespace. In `exposed` and `foreign`, an unspecified
 /// address (`0.0.0.0` or `::`) stands for all addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Confined {
+pub(crate) struct StrictRules {
     pub(crate) users: Users,
     /// The addresses outside the overlay at which an Alertmanager of one of `users` listens on the
     /// gossip port.
@@ -83,7 +83,7 @@ pub(crate) struct Confined {
     pub(crate) blocks_tls: bool,
 }
 
-impl Confined {
+impl StrictRules {
     /// Adds the chains. The caller's `output` chain must jump to [`OUTGOING_CHAIN`].
     pub(super) fn add_chains(
         &self,

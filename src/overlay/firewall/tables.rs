@@ -12,7 +12,7 @@ use super::{Firewall, table_name};
 use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::overlay::firewall;
 use crate::overlay::routing::{legacy, policy_rules};
-use crate::overlay::{Confined, Error, NetnsTarget, Overlay};
+use crate::overlay::{Error, NetnsTarget, Overlay, StrictRules};
 use crate::sys::namespace::Namespace;
 use crate::sys::netlink::Netlink;
 
@@ -21,13 +21,13 @@ use crate::sys::netlink::Netlink;
 /// # Errors
 /// The kernel's error.
 pub fn install_firewall(overlay: &Overlay) -> Result<(), Error> {
-    install_confining(overlay, None)
+    install_firewall_with_strict(overlay, None)
 }
 
 /// Like [`install_firewall`], with the rules for `strict`.
-pub(crate) fn install_confining(
+pub(crate) fn install_firewall_with_strict(
     overlay: &Overlay,
-    strict_rules: Option<Confined>,
+    strict_rules: Option<StrictRules>,
 ) -> Result<(), Error> {
     let kernel = Netlink::netfilter().map_err(Error::Firewall)?;
     let mut firewall = Firewall::new(&overlay.interface);

@@ -96,7 +96,7 @@ fn table_with_strict_needs_no_optional_feature() {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         run("ip link set lo up");
         let users = strict::Users::Only([7].into());
-        let confined = Confined {
+        let confined = StrictRules {
             users: users.clone(),
             exposed: BTreeSet::new(),
             foreign: BTreeSet::new(),

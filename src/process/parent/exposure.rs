@@ -9,7 +9,7 @@ use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::deployment::Deployment;
 use crate::health::warning::{Outside, Warning};
-use crate::overlay::Confined;
+use crate::overlay::StrictRules;
 
 /// The sockets in hushwire's own network namespace (`here`), and in the interface's namespace if
 /// that is a different one (`there`).
@@ -67,7 +67,7 @@ impl Exposure {
         config: &Config,
         shares_netns: bool,
         observed: &NamespaceSockets,
-    ) -> Option<[Option<Confined>; 2]> {
+    ) -> Option<[Option<StrictRules>; 2]> {
         if self.last_sockets.as_ref() == Some(observed) {
             return None;
         }
@@ -112,7 +112,7 @@ impl Exposure {
         &self,
         config: &Config,
         observed: &NamespaceSockets,
-        confined: Option<&Confined>,
+        confined: Option<&StrictRules>,
     ) -> Option<Warning> {
         let sockets = observed.in_interface_netns();
         let is_elsewhere = observed.there.is_some();

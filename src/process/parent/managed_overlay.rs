@@ -12,7 +12,7 @@ use super::container;
 use super::overlay_status::OverlayStatus;
 use super::service::Service;
 use crate::container::driver::Endpoint;
-use crate::overlay::{self, Confined, NetnsTarget, Overlay, Reconciler, State};
+use crate::overlay::{self, NetnsTarget, Overlay, Reconciler, State, StrictRules};
 use crate::process::channel::ToWorker;
 use crate::process::debounce::Debounce;
 use crate::process::error::Error;
@@ -239,7 +239,7 @@ impl ManagedOverlay {
         self.reconciler.set_mtu(mtu);
     }
 
-    pub(super) fn set_strict(&mut self, rules: [Option<Confined>; 2]) {
+    pub(super) fn set_strict(&mut self, rules: [Option<StrictRules>; 2]) {
         self.reconciler.confine(rules);
     }
 }

@@ -21,7 +21,7 @@ use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
 use crate::health::outages::record::{MachineRecord, Record, read_record, write_record};
 use crate::health::state::ClusterState;
-use crate::health::warning::{Outside, how_to_move};
+use crate::health::warning::{Outside, migration_advice};
 use crate::health::wire::{self, FullReport, Request};
 use crate::packets::{Ended, Handle, egress_probe};
 use crate::process::channel::State;
@@ -276,7 +276,7 @@ impl Monitor {
         // This fails only if the packet loop has stopped, which the worker's main loop reports.
         let Ok(query) = self.query_cluster(config, state).await else { return };
         let place = if config.is_strict() { "outside the overlay" } else { "in plaintext" };
-        let fix = how_to_move(deployment);
+        let fix = migration_advice(deployment);
         tokio::spawn(async move {
             if let Ok(ClusterState { outside: Some(outside), .. }) = query.await
                 && let Some(next) = outside.first()

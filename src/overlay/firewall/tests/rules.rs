@@ -12,7 +12,7 @@ use ipnet::IpNet;
 
 use super::super::chains::{Features, table};
 use super::super::nftables;
-use super::super::strict::{Confined, Users};
+use super::super::strict::{StrictRules, Users};
 use super::host::{Host, TABLE};
 use super::run;
 use crate::config::Rule;
@@ -21,7 +21,7 @@ use crate::overlay::{JoinSignal, Overlay};
 /// The inputs of a table.
 struct Setup {
     overlay: Overlay,
-    confined: Option<Confined>,
+    confined: Option<StrictRules>,
 }
 
 impl Setup {
@@ -58,9 +58,9 @@ impl Setup {
     }
 
     /// Turns `strict` on. The test's sockets belong to uid 0.
-    fn confine(&mut self, users: Users) -> &mut Confined {
+    fn confine(&mut self, users: Users) -> &mut StrictRules {
         let (exposed, foreign) = (BTreeSet::new(), BTreeSet::new());
-        self.confined.insert(Confined { users, exposed, foreign, blocks_tls: false })
+        self.confined.insert(StrictRules { users, exposed, foreign, blocks_tls: false })
     }
 }
 
