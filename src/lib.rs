@@ -107,7 +107,7 @@
 //! 1. `packets/mod.rs`, `read`: reads the packet from the TUN, and parses its headers
 //! 2. `packets/mod.rs`, `seal_or_queue`: lets the small packet overtake the queue of large packets
 //! 3. `tunnel/device.rs`, `handle_queued`: finds the peer by the destination address;
-//!    `watch_gossip` inspects the packet for the firewall probes and the leave message
+//!    `inspect_outgoing` inspects the packet for the firewall probes and the leave message
 //! 4. `net/offload/segment.rs`, `next`: finishes the checksum, or splits a large packet
 //! 5. `tunnel/peer.rs`, `send`: keeps gossip until the peer acknowledges it
 //! 6. `tunnel/sessions.rs`, `seal`: encrypts the packet

@@ -20,7 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The reasons to wake the main thread.
 #[derive(Debug, Default)]
-pub(crate) struct Alarms {
+pub(crate) struct Wakeups {
     /// Notified at each health check while the device needs attention (see [`Device::is_calm`]),
     /// and once more when the device is calm again.
     pub(crate) health: Notify,
@@ -30,14 +30,14 @@ pub(crate) struct Alarms {
 
 pub(super) struct IdleWatch {
     watchdog: OwnedFd,
-    wakeups: Arc<Alarms>,
+    wakeups: Arc<Wakeups>,
     last_check: Instant,
     last_command: Instant,
     is_calm: bool,
 }
 
 impl IdleWatch {
-    pub(super) fn new(now: Instant, watchdog: OwnedFd, wakeups: Arc<Alarms>) -> Self {
+    pub(super) fn new(now: Instant, watchdog: OwnedFd, wakeups: Arc<Wakeups>) -> Self {
         // Wake the main thread, so that it reads the initial health of the peers.
         wakeups.health.notify_one();
         Self { watchdog, wakeups, last_check: now, last_command: now, is_calm: false }

@@ -32,7 +32,7 @@ use tracing::{debug, trace};
 use self::buffers::{BUFFER_LEN, Buffers};
 use self::bulk::{Bulk, Packet};
 use self::idle::IdleWatch;
-pub(crate) use self::idle::{Alarms, COMMAND_INTERVAL};
+pub(crate) use self::idle::{COMMAND_INTERVAL, Wakeups};
 use self::tcp::connections::{self, Connections};
 use self::timer::{QUIET_SLACK, Timer};
 use crate::net::datagram::Stream;
@@ -167,8 +167,8 @@ impl Handle {
     /// commands.
     ///
     /// Returns the notifications by which the loop wakes the main thread.
-    pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Alarms> {
-        let wakeups = Arc::<Alarms>::default();
+    pub(crate) fn watch(&self, watchdog: OwnedFd) -> Arc<Wakeups> {
+        let wakeups = Arc::<Wakeups>::default();
         let shared = wakeups.clone();
         self.command(|packets, now| {
             packets.idle_watch = Some(IdleWatch::new(now, watchdog, shared))

@@ -154,7 +154,7 @@ impl Device {
             return;
         }
         let Some(GossipRole { is_gossip, step }) =
-            self.watch_gossip(now, id, offload, headers, packet)
+            self.inspect_outgoing(now, id, offload, headers, packet)
         else {
             return;
         };
@@ -910,7 +910,7 @@ impl Device {
     /// Returns `None` if the packet must not be sent now: it belongs to a probe, or is held back
     /// until the peers have received the leave message for the previous Alertmanager.
     #[inline(always)]
-    fn watch_gossip(
+    fn inspect_outgoing(
         &mut self,
         now: Instant,
         id: PeerId,

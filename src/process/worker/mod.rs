@@ -34,7 +34,7 @@ use crate::deployment::Deployment;
 use crate::health::outages::log::OutageLog;
 use crate::health::status::{Refused, STRAY_DROPS};
 use crate::health::warning::Outside;
-use crate::packets::{self, Alarms, Ended, Handle, Notice, egress_probe};
+use crate::packets::{self, Ended, Handle, Notice, Wakeups, egress_probe};
 use crate::process::channel::{self, FromWorker, Link, Socket, State, ToWorker};
 use crate::process::clock::{Clock, monotonic, unix_time};
 use crate::process::error::Error;
@@ -107,7 +107,7 @@ struct Worker {
     settings: Settings,
     handover: Handover,
     packets: Arc<Handle>,
-    wakeups: Arc<Alarms>,
+    wakeups: Arc<Wakeups>,
     /// How often to send the parent a heartbeat, which shows that the packet loop is running.
     heartbeat: Option<Duration>,
     route_changes: Notifications,

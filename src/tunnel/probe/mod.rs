@@ -47,7 +47,7 @@ struct PeerProbes {
     is_ignored: bool,
     /// True if a response to an ingress probe would miss the interface for a reason other than a
     /// firewall, such as a wrong route.
-    is_misrouted: bool,
+    cannot_respond: bool,
 }
 
 impl Probes {
@@ -134,7 +134,7 @@ impl Probes {
     /// Records for each peer whether the response to an ingress probe can reach the interface.
     pub(super) fn set_can_respond(&mut self, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         for peer in self.peers.values_mut() {
-            peer.is_misrouted =
+            peer.cannot_respond =
                 peer.ingress.members().is_some_and(|(peer, own)| !can_respond(peer, own));
         }
     }
@@ -147,7 +147,7 @@ impl Probes {
         rng: &mut fastrand::Rng,
         tun: &mut Joiner,
     ) {
-        for peer in self.peers.values_mut().filter(|peer| peer.is_misrouted) {
+        for peer in self.peers.values_mut().filter(|peer| peer.cannot_respond) {
             // Responses cannot reach the interface, so their absence is no evidence of a firewall.
             peer.ingress.reset();
             peer.syns.reset_incoming();
@@ -157,7 +157,7 @@ impl Probes {
         }
         let was_reliable = self.round.is_reliable();
         self.round = Round::begin(now, rng);
-        for peer in self.peers.values_mut().filter(|peer| !peer.is_misrouted) {
+        for peer in self.peers.values_mut().filter(|peer| !peer.cannot_respond) {
             if let Some(syn) = peer.ingress.next_syn(&self.round, port, was_reliable) {
                 tun.inject(&syn);
             }
