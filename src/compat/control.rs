@@ -50,14 +50,14 @@ pub async fn ask(
 fn forward(calls: mpsc::Sender<Call>, convert: fn(Reply) -> TypedReply) -> mpsc::Sender<TypedCall> {
     let (sender, mut typed) = mpsc::channel(1);
     tokio::spawn(async move {
-        while let Some(TypedCall { request, reply, sent }) = tokio::select! {
+        while let Some(TypedCall { request, reply, reply_sent }) = tokio::select! {
             call = typed.recv() => call,
             () = calls.closed() => None,
         } {
             let calls = calls.clone();
-            tokio::spawn(
-                async move { drop(reply.send(convert(ask(&calls, request, sent).await))) },
-            );
+            tokio::spawn(async move {
+                drop(reply.send(convert(ask(&calls, request, reply_sent).await)))
+            });
         }
     });
     sender

@@ -107,7 +107,7 @@ fn reason_that_is_never_the_same_replaces_another_one_once() {
     let reason = |text: &str| Absent::Unknown(text.to_owned());
     let error = |number| reason(&format!("Docker returned error 500: request {number} failed"));
     let (before, other) = (reason("Docker is not running"), reason("container am is not running"));
-    for (last, present, told, is_news) in [
+    for (last, present, reported, should_report) in [
         (&before, error(1), &before, false),
         (&error(1), error(2), &before, true),
         (&error(2), error(3), &error(2), false),
@@ -117,9 +117,9 @@ fn reason_that_is_never_the_same_replaces_another_one_once() {
         (&error(4), error(4), &error(2), true),
     ] {
         assert_eq!(
-            present.should_report(Some(last), Some(told)),
-            is_news,
-            "{last} {present} {told}"
+            present.should_report(Some(last), Some(reported)),
+            should_report,
+            "{last} {present} {reported}"
         );
     }
 }

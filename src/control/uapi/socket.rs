@@ -33,7 +33,7 @@ pub(crate) struct TypedCall {
     /// The channel for the reply. If this sender is dropped without a reply, the client gets `EIO`.
     pub(crate) reply: oneshot::Sender<TypedReply>,
     /// Closes once the reply has been written to the client. No value is ever sent on it.
-    pub(crate) sent: oneshot::Receiver<()>,
+    pub(crate) reply_sent: oneshot::Receiver<()>,
 }
 
 /// The listening control socket.
@@ -104,7 +104,7 @@ pub(crate) async fn ask_typed(
     reply_sent: oneshot::Receiver<()>,
 ) -> TypedReply {
     let (reply, reply_receiver) = oneshot::channel();
-    if calls.send(TypedCall { request, reply, sent: reply_sent }).await.is_err() {
+    if calls.send(TypedCall { request, reply, reply_sent }).await.is_err() {
         return Reply::Refused(Errno::Io).into();
     }
     reply_receiver.await.unwrap_or(Reply::Refused(Errno::Io).into())

@@ -446,14 +446,17 @@ impl Worker {
     }
 
     /// Handles a request on the control socket.
-    async fn handle_control(&mut self, TypedCall { request, reply: client, sent }: TypedCall) {
+    async fn handle_control(
+        &mut self,
+        TypedCall { request, reply: client, reply_sent }: TypedCall,
+    ) {
         let reply = match request {
             Request::Get => self.get().await.unwrap_or(Reply::Refused(Errno::Io)),
             Request::Set(changes) => {
                 self.set(changes).await.map_or_else(Reply::Refused, |()| Reply::Done)
             }
             Request::Status => return self.servers.begin_status(client),
-            Request::Reload => return self.servers.begin_reload(client, sent),
+            Request::Reload => return self.servers.begin_reload(client, reply_sent),
             Request::Cluster => {
                 let query = self.monitor.query_cluster(&self.config, &self.state).await;
                 return reply_later(client, query, TypedReply::Cluster);
