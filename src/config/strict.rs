@@ -1,4 +1,4 @@
-//! `strict` in `[filter]`: the users whose gossip is confined to the tunnel.
+//! `strict` in `[filter]`: confines the gossip of some users, or of all, to the tunnel.
 //!
 //! Version 0.3 rejects this key. The last good configuration is therefore stored with the key
 //! commented out by a special prefix, so that 0.3 can still start after a rollback. Versions from

@@ -62,7 +62,8 @@ pub fn found(cluster: &Cluster, diagnosis: &Diagnosis) -> String {
 /// Runs all checks. Retries once after a delay if an Alertmanager that is still starting would
 /// explain all failures.
 ///
-/// # Errors Fails if this user may not query the running hushwire.
+/// # Errors
+/// Fails if this user may not query the running hushwire.
 pub(crate) fn run(sources: &Sources<'_>) -> Result<Report, ClientError> {
     let _limit = TimeLimit::start(PROGRAM_TIMEOUT);
     let pass = || sources.gather().map(|(facts, keys)| check(&facts, keys.as_ref()));

@@ -73,7 +73,8 @@ impl Process {
         self.is_alertmanager() || has_flag && self.name() != "hushwire"
     }
 
-    /// Returns the systemd service that the process belongs to.
+    /// Returns the system service that the process belongs to. For a process in a user service,
+    /// that is `user@UID.service`.
     pub(crate) fn unit(&self) -> Option<String> {
         let groups = fs::read_to_string(self.path("cgroup")).ok()?;
         let mut paths =

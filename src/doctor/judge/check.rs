@@ -195,7 +195,7 @@ impl Fix {
         }
         let steps =
             self.advice.and_then(|advice| advice.words(deployment, machine)).unwrap_or(self.steps);
-        // Multi-line steps end in a command to copy, so a hint must start on a new line.
+        // Multi-line steps end in a line to copy, so a hint must start on a new line.
         let mut separator = if steps.contains('\n') { "\n" } else { ". " };
 
         let mut text = self.prefix + &steps;

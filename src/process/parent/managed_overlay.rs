@@ -145,7 +145,7 @@ impl ManagedOverlay {
     }
 
     /// Switches to another overlay, and runs `commit` as the last step. After an error, the current
-    /// overlay stays in service.
+    /// overlay stays declared, and the next reconciliation restores it.
     ///
     /// If the interface name changes, the new interface comes up beside the old one. The old
     /// reconciler is then returned, so that the caller can remove the old interface.

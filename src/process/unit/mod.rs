@@ -181,8 +181,8 @@ impl Unit {
     /// Returns the name and the source of each systemd credential. If the unit gives the literal
     /// path of a plaintext file, the source is that path. Otherwise the source equals the name.
     fn credentials(&self) -> Vec<(PathBuf, PathBuf)> {
-        // As in systemd, the last line for each name wins, and `LoadCredential=` overrides
-        // credentials that are set or imported.
+        // As in systemd, the last line for each name wins, and a loaded credential overrides one
+        // that is set or imported.
         let mut sources = BTreeMap::new();
         for setting in [
             "SetCredential",

@@ -40,6 +40,7 @@ impl Responder {
         let (address, _) = previous;
         self.advertised() == *address && self.identity != *previous
     }
+
     /// Returns the members that this member waits for before it notifies: those whose names sort
     /// before its own.
     fn members_ahead(&self) -> impl Iterator<Item = &Identity> {
