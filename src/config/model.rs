@@ -209,7 +209,7 @@ pub struct Interface {
     /// The ports of the TCP fallback, from our own `[[peer]]` block.
     pub tcp_ports: Vec<u16>,
     /// The overlay addresses of this machine with their prefix lengths. There is at least one, once
-    /// the configuration is narrowed to this machine.
+    /// this machine has been identified in the configuration.
     pub address: Vec<IpNet>,
     /// The subnets behind this machine, from our own `[[peer]]` block.
     pub behind: Vec<IpNet>,

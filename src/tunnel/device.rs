@@ -51,8 +51,8 @@ pub struct Device {
     /// True during a rotation of our private key, when peers may send handshakes for our other key.
     is_key_changing: bool,
     mtu: usize,
-    /// The source port of our datagrams. `None` while there are no UDP sockets, and so no handshake
-    /// can start.
+    /// The source port of our datagrams. `None` while there are no UDP sockets to start a handshake
+    /// on.
     listen_port: Option<u16>,
     is_online: bool,
     /// The overlay addresses of this host, if they are known.

@@ -186,9 +186,10 @@ impl AlertmanagerContainer {
         real(&source) == real(Path::new(directory))
     }
 
-    /// Returns true if the container needs an explicit stop signal. Without one, Docker stops
-    /// applying the restart policy once it has sent the container a SIGHUP. A Compose service
-    /// counts even without a restart policy, because our guides add one.
+    /// Returns true if Docker itself restarts the container, and the container lacks an explicit
+    /// stop signal. Without one, Docker stops applying the restart policy once it has sent the
+    /// container a SIGHUP. A Compose service counts even without a restart policy, because our
+    /// guides add one.
     pub(crate) fn needs_stop_signal(&self) -> bool {
         let details = &self.details;
         let has_other_owner = details.is_orchestrated() || details.podman_unit().is_some();

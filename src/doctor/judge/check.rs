@@ -59,8 +59,8 @@ struct Fix {
     prefix: String,
     /// Empty if there is nothing to do.
     steps: String,
-    /// The advice that replaces `steps` in deployments other than a host; `None` if `steps` always
-    /// apply.
+    /// The advice that may replace `steps` under `run`, in a sidecar or in a pod; `None` if `steps`
+    /// always apply.
     advice: Option<Advice<'static>>,
     /// The sentences after the steps.
     hints: Vec<String>,

@@ -9,9 +9,9 @@ use crate::text::shell;
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \
     users: in a container, delete cap_drop, or add that to cap_add. Or give that directory to root";
 
-/// Checks Alertmanager's storage and configuration file. `is_supervised` is true under `hushwire
-/// run`, which changes Alertmanager's user. That change may be why the storage is unwritable, so an
-/// unwritable storage is then a failure instead of a warning.
+/// Checks Alertmanager's storage and configuration file. `is_supervised` is true under
+/// `hushwire run`, which changes Alertmanager's user. That change may be why the storage is
+/// unwritable, so an unwritable storage is then a failure instead of a warning.
 pub(super) fn checks(files: &Files, is_supervised: bool) -> Vec<Check> {
     let storage = files.storage.as_ref().map(storage);
     let storage = storage.map(|check| if is_supervised { check } else { check.into_warning() });

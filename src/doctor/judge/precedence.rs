@@ -56,8 +56,8 @@ const TABLE: &[Row] = &[
         &[NoAlertmanager, RunningAlone, OpenPort, Migration],
     ),
     hides(&[AwaitingTunnel], &[NoAlertmanager, RunningAlone]),
-    // Each of these causes keeps the local member off the overlay. The rest of its cluster may not
-    // have migrated either, so report both in one failure.
+    // A local member that has not migrated is outside the overlay, and its whole cluster may be
+    // too. Report that together with its cause, in one failure.
     Row {
         effect: Effect::Merge,
         ..hides(

@@ -1,5 +1,5 @@
-//! The rules that apply only to `hushwire run`, and the rules for which the process of `hushwire
-//! run` gives better evidence than the sockets.
+//! The rules that apply only to `hushwire run`, and the rules for which the process of
+//! `hushwire run` gives better evidence than the sockets.
 
 use std::net::SocketAddr;
 

@@ -142,7 +142,7 @@ fn is_taken(error: &io::Error, port: u16, daemon: Option<&DaemonState>) -> bool 
         return daemon.warnings.iter().any(|warning| warning.kind == Kind::TcpPort(port));
     };
 
-    // The port is ours if the parent or the worker holds it. In version 0.2, `running.pid` is the
+    // The port is ours if the parent or the worker holds it. In version 0.2, `daemon.pid` is the
     // worker, so the parent's ID must come from its own field.
     let parent = daemon.parent.as_ref().map_or(0, |parent| parent.pid);
     ![daemon.pid, daemon.worker_pid, parent].contains(&owner.pid)

@@ -230,8 +230,8 @@ fn allow_udp_replies(table: &mut Table, ports: &RangeInclusive<u16>) {
     table.rule(&[is(L4PROTO, &[UDP as u8]), is_port_in(SPORT, ports)], jump("answer"));
 }
 
-/// Accepts ICMP errors and IPv6 fragments, whatever `[filter]` says. Path MTU discovery needs the
-/// ICMP errors.
+/// Accepts ICMP errors, and IPv6 fragments after the first, whatever `[filter]` says. Path MTU
+/// discovery needs the ICMP errors.
 fn allow_errors_and_fragments(table: &mut Table) {
     allow_icmp(table, ICMP_ERRORS);
     // Accept all IPv6 fragments after the first. They have no ports to check, and cannot be

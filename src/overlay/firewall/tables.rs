@@ -95,8 +95,8 @@ pub fn remove_legacy(place: &NetnsTarget) -> Result<(), Error> {
     remove().and(there).map_err(Error::Firewall)
 }
 
-/// Opens the declared namespace of the interface. Returns `None` if the target names no separate
-/// namespace, or the namespace cannot be opened, as after its container has exited.
+/// Opens the namespace of a [`NetnsTarget::At`] or [`NetnsTarget::Of`]. Returns `None` for any
+/// other target, or if the namespace cannot be opened, as after its container has exited.
 fn interface_namespace(place: &NetnsTarget) -> Option<Namespace> {
     match place {
         NetnsTarget::At(path) => Namespace::open(path).ok(),

@@ -69,12 +69,12 @@ impl Service {
 
         let is_watched = environment.watchdog_pid.is_none()
             || is_own_pid(parse_number(&environment.watchdog_pid));
-        let ping_interval =
+        let timeout_usec =
             parse_number(&environment.watchdog_usec).filter(|&usec| usec > 0 && is_watched);
 
         Self {
             notifier,
-            ping_interval: ping_interval.map(|usec| Duration::from_micros(usec) / 4),
+            ping_interval: timeout_usec.map(|usec| Duration::from_micros(usec) / 4),
             stored,
             phase: Phase::Starting,
             status: String::new(),

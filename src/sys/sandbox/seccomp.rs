@@ -35,8 +35,8 @@ const ARCHITECTURE: u32 = {
 /// The number of `fchmodat2`, the first system call that is newer than the deny list. All calls
 /// from this number on are denied, which includes the x32 ABI.
 const FIRST_UNKNOWN_CALL: u32 = 452;
-/// The first number of 32-bit ARM's private system calls, such as `set_tls`. They are allowed
-/// although their numbers are above [`FIRST_UNKNOWN_CALL`].
+/// The first number of 32-bit ARM's private system calls, such as `set_tls`. They do not count as
+/// unknown, although their numbers are above [`FIRST_UNKNOWN_CALL`].
 const ARM_PRIVATE: u32 = 0x000f_0000;
 
 // The `libc` crate lacks these constants for some architectures. Their values are the same on all

@@ -49,8 +49,8 @@ pub(super) struct Underlay {
     paths: Paths,
     /// The MTU that was set last; 0 until one is set.
     mtu: u16,
-    /// Caches whether an interface other than the TUN has a carrier and an address. A change of the
-    /// interfaces or routes resets it to `None`.
+    /// Caches whether an interface other than the TUN has a carrier and an address that is not
+    /// link-local. A change of the interfaces or routes resets it to `None`.
     has_other_interface: Option<bool>,
 }
 
