@@ -36,7 +36,7 @@ pub(crate) enum Rank {
 pub(crate) struct Context<'a> {
     /// The machine that has the cause.
     pub(crate) machine: &'a str,
-    /// The other machines that the cause affects.
+    /// The other machine that the cause affects, or several of them as one text.
     pub(crate) peer: &'a str,
     /// A key, an address or a measurement. Empty if there is none.
     pub(crate) detail: &'a str,
@@ -92,8 +92,8 @@ macro_rules! causes {
                 match self { $(Self::$name => $label,)+ }
             }
 
-            /// Returns the trouble label for a side; `None` if the tunnel does not observe this
-            /// cause there.
+            /// Returns the label of the metric `hushwire_peer_trouble` for a side; `None` if the
+            /// tunnel does not observe this cause there.
             pub(crate) const fn trouble_label(self, side: Side) -> Option<&'static str> {
                 match (self, side) {
                     $($($((Self::$name, Side::$side) => Some($trouble),)+)?)+

@@ -1,5 +1,5 @@
-//! The reports of a cluster's machines about each other, for `hushwire status` and `hushwire
-//! doctor`.
+//! The reports of a cluster's machines about each other, for `hushwire status` and
+//! `hushwire doctor`.
 //!
 //! A running hushwire queries its peers through the tunnel, and forwards their reports over the
 //! control socket. Reports are only displayed, and never affect the tunnel.

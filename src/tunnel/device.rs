@@ -954,7 +954,8 @@ impl Device {
         Some(GossipRole { is_gossip, step })
     }
 
-    /// Returns true if a step of a TCP handshake goes from our overlay address to the peer itself.
+    /// Returns true if a segment of a TCP handshake goes from our overlay address to the peer
+    /// itself.
     ///
     /// Only those handshakes are tracked, because others can fail without any firewall or outage:
     /// the peer silently drops packets from other sources, and a host in a subnet behind the peer

@@ -217,9 +217,9 @@ impl Launcher {
         migration_guard::check_settings(self.migration?, &self.invocation, membership)
     }
 
-    /// Returns why the gossip port, or the other members, are not ready for the step. Call this
-    /// only before the local Alertmanager starts, or it would hold the port and count as a running
-    /// member.
+    /// Returns why the gossip port, or the other members, are not ready for the migration step.
+    /// Call this only before the local Alertmanager starts, or it would hold the port and count as
+    /// a running member.
     fn refusal_at_start(&self, membership: &Result<Membership, String>) -> Option<Refusal> {
         let step = self.migration.filter(|_| self.why_not_add_flags().is_none())?;
         let membership = membership.as_ref().ok()?;

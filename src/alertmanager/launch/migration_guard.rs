@@ -37,8 +37,8 @@ impl Refusal {
     }
 }
 
-/// Checks a step against the flags and the configuration. If `membership` is an error, it says why
-/// the overlay cannot be used.
+/// Checks a migration step against the flags and the configuration. If `membership` is an error, it
+/// says why the overlay cannot be used.
 pub(super) fn check_settings(
     step: Migration,
     invocation: &Invocation,

@@ -1,5 +1,5 @@
-//! Runs Alertmanager as the launcher's child, forwards signals to it, and stops it for one restart
-//! when the overlay is up.
+//! Runs Alertmanager as the launcher's child, and forwards signals to it. Once the overlay is up,
+//! stops Alertmanager so that the launcher can restart it on the overlay.
 //!
 //! The operator has not asked for that restart. So the launcher first checks that Alertmanager
 //! would start again, and leaves Alertmanager running if it would not.

@@ -172,8 +172,8 @@ fn is_stopped_docker(socket: &Path) -> bool {
     matches!(states[..], ["active", "inactive" | "deactivating" | "failed"])
 }
 
-/// Reports each change of a container to the parent, until either process exits. A message is the
-/// PID of the init process with its pidfd, or the reason why there is no process.
+/// Reports each start and stop of a container to the parent, until the parent exits. Each message
+/// holds the PID and pidfd of the container's init process, or the reason why there is none.
 ///
 /// # Errors
 /// The parent has exited.
@@ -351,8 +351,8 @@ impl<'a> Docker<'a> {
         }
     }
 
-    /// Returns the containers that have these labels, except for the one-off containers of `compose
-    /// run`.
+    /// Returns the containers that have these labels, except for the one-off containers of
+    /// `compose run`.
     fn list(&self, labels: &[String], with_stopped: bool) -> Result<Vec<Listed>, Absent> {
         let mut path = format!("/containers/json?all={with_stopped}");
         if !labels.is_empty() {

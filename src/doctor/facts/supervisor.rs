@@ -1,4 +1,5 @@
-//! The observations of a `hushwire run`. Its process reveals details that the sockets alone do not.
+//! The facts that `doctor` learns from the `hushwire run` process, beyond those that the listening
+//! sockets show.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -66,9 +66,9 @@ impl Section<'_> {
 
     /// Returns the single failure for a member that does not listen on the overlay.
     fn not_listening(&self, next_step: Option<&NextStep>) -> Check {
-        // Report the launcher's outcome, except during a sidecar's first deploy. A sidecar that
-        // shares the member's PID namespace sees `--migrate` then, but `open_port_failure` has the
-        // specific advice for that case.
+        // Report the launcher's outcome, unless it is `Migrating` during a sidecar's first deploy,
+        // for which `open_port_failure` has better advice. A sidecar sees this outcome only if it
+        // shares the member's PID namespace.
         if let Some(launch) = &self.seen.alertmanager.launch
             && !(matches!(launch, Launch::Migrating(_)) && self.may_be_first_deploy())
         {

@@ -51,7 +51,7 @@ pub(super) struct Check {
     pub(super) risk: Option<String>,
 }
 
-/// The advice of a check. Outside a host, `steps` may be replaced with advice for that deployment.
+/// How to fix a failed check. Under `run`, in a sidecar or in a pod, `advice` may replace `steps`.
 /// Text that must always be printed, such as a likely cause, belongs in the other fields.
 #[derive(Clone, Debug, Default)]
 struct Fix {

@@ -74,8 +74,9 @@ pub(super) fn inspect(
 /// Returns the launcher's outcome if it did not put this network namespace's Alertmanager on the
 /// overlay.
 pub(super) fn launch(facts: &Facts) -> Option<Launch> {
-    // Search the containers too, unless the member is known to be in this namespace. The launcher
-    // may have refused a step precisely because its container is not on the overlay's network.
+    // Search the containers too, unless the member is known to be in this namespace. A launcher in
+    // a container may have refused a migration step because that container is not on the overlay's
+    // network.
     let mut alertmanagers = live_cluster::processes();
     if record::is_any_attached() || alertmanagers.iter().any(Process::is_in_this_namespace) {
         alertmanagers.retain(Process::is_in_this_namespace);
@@ -152,7 +153,7 @@ struct Inspector<'a> {
 /// The observations that are possible only in the interface's network namespace.
 struct NetnsObservations {
     observed: Observed,
-    /// The listening sockets, without those of other clusters.
+    /// The listening sockets, except for the sockets of other clusters.
     listeners: Vec<Listener>,
     /// The listeners on the gossip port whose address no interface has any more.
     outdated_addresses: Vec<SocketAddr>,

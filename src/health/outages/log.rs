@@ -135,7 +135,7 @@ struct Entries {
     previous_heartbeat: Option<Heartbeat>,
     heartbeat: u64,
     last_sample: SampleTime,
-    /// The time since which the clock has run without a step.
+    /// The time since which the clock has run without jumping.
     clock_steady_since: u64,
     /// Slots that differ from the file.
     dirty_slots: BTreeSet<usize>,

@@ -114,8 +114,8 @@ fn remove_unused_rules() -> io::Result<()> {
 pub fn remove_firewall(interface: &str, place: &NetnsTarget) {
     let remove = || firewall::remove(&Netlink::netfilter()?, Some(interface), |_| false);
 
-    // A failure is harmless: the remaining table only keeps addresses blocked. If the table blocks
-    // a running overlay, that overlay's hushwire deletes it as stale.
+    // Ignore errors: a table that is left behind only blocks addresses. If another hushwire uses
+    // those addresses, it deletes the table as stale.
     let _ = remove();
     if let Some(namespace) = interface_namespace(place) {
         let _ = namespace.inside(remove);

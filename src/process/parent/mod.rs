@@ -126,7 +126,8 @@ pub struct Options {
 /// The options for which the public [`Options`] has no field.
 #[derive(Debug, Default)]
 pub(crate) struct Mode {
-    /// `--watch`: reload when a file changes. The environment locates the key files.
+    /// `Some` with `--watch`, which reloads when a file changes. Holds the environment variables
+    /// that are needed to find the key files.
     pub(crate) watch: Option<config::Environment>,
     /// `--sidecar`: the network namespace is Alertmanager's own.
     pub(crate) shares_netns: bool,

@@ -42,7 +42,7 @@ impl TcpPorts {
         ports
     }
 
-    /// Opens the ports that were in use before, and sends them to the worker.
+    /// Retries the ports that could not be opened, and sends their sockets to the worker.
     pub(super) fn restore(&mut self, fwmark: u32, worker: Option<&Child>) {
         for (port, problem) in std::mem::take(&mut self.failed_ports) {
             let Ok(listener) = tcp::listen(port, fwmark) else {

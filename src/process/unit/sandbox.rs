@@ -138,12 +138,12 @@ fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     ))
 }
 
-/// Returns the file, or the directory above it, whose mode denies access to `user`. The test
-/// assumes that the user has no capabilities.
+/// Returns the file, or the directory above it, whose mode denies access to `user`. Assumes that
+/// the user has no capabilities.
 fn denied_ancestor(unit: &Unit, user: &str, [named, real]: &[PathBuf; 2]) -> Option<PathBuf> {
     let ids = ids_of(unit, user)?;
-    // Report the topmost denied ancestor, and try the canonical path first. Everything below that
-    // ancestor is denied too, as is each symbolic link to the ancestor.
+    // Report the topmost denied ancestor, because everything below it is denied too. Try the
+    // canonical path first, because a symbolic link to a denied directory is also denied.
     let denied = |path: &Path| {
         path.ancestors().filter(|ancestor| ids.is_denied(ancestor)).last().map(Path::to_owned)
     };

@@ -67,7 +67,8 @@ impl Probes {
 
     // Alertmanager's own traffic.
 
-    /// Handles a step of a TCP handshake that goes to a peer, which was last heard at `last_heard`.
+    /// Handles a segment of a TCP handshake that goes to a peer, which was last heard at
+    /// `last_heard`.
     pub(super) fn step_sent(
         &mut self,
         now: Instant,
@@ -94,7 +95,7 @@ impl Probes {
         }
     }
 
-    /// Handles a step of a TCP handshake that comes from a peer.
+    /// Handles a segment of a TCP handshake that comes from a peer.
     pub(super) fn step_received(&mut self, now: Instant, id: PeerId, step: TcpHandshakeStep) {
         self.peer(id).syns.received(now, step);
     }

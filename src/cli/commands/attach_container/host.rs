@@ -35,7 +35,8 @@ const LEAVING_SUFFIX: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_POLLS: usize = 100;
 
-/// hushwire's service, and its shared configuration, without the override in `hushwire.netns`.
+/// hushwire's service, and its shared configuration, without the override in the file
+/// `hushwire.netns`.
 pub(super) struct Host {
     pub(super) unit: Unit,
     pub(super) config: Config,

@@ -66,7 +66,7 @@ struct Name {
     refresh: Refresh,
     /// Requests another lookup.
     lookup_request: Arc<Notify>,
-    /// Passes the task the output of `hushwire resolve-endpoint`, or `None` if that process could
+    /// Sends the output of `hushwire resolve-endpoint` to the task, or `None` if that process could
     /// not be started.
     outputs: UnboundedSender<Option<OwnedFd>>,
     task: AbortHandle,
