@@ -94,7 +94,7 @@ macro_rules! causes {
 
             /// Returns the label of the metric `hushwire_peer_trouble` for a side; `None` if the
             /// tunnel does not observe this cause there.
-            pub(crate) const fn trouble_label(self, side: Side) -> Option<&'static str> {
+            pub(crate) const fn peer_trouble_label(self, side: Side) -> Option<&'static str> {
                 match (self, side) {
                     $($($((Self::$name, Side::$side) => Some($trouble),)+)?)+
                     _ => None,

@@ -38,11 +38,11 @@ pub async fn serve_metrics(listener: TcpListener, calls: mpsc::Sender<Call>) {
 pub async fn ask(
     calls: &mpsc::Sender<Call>,
     request: Request,
-    sent: oneshot::Receiver<()>,
+    reply_sent: oneshot::Receiver<()>,
 ) -> Reply {
     let (reply, answer) = oneshot::channel();
     // If sending fails, the call is dropped. That closes the reply channel, so the result is `EIO`.
-    drop(calls.send(Call { request, reply, sent }).await);
+    drop(calls.send(Call { request, reply, sent: reply_sent }).await);
     answer.await.unwrap_or(Reply::Refused(Errno::Io))
 }
 

@@ -125,11 +125,11 @@ pub(crate) fn merge(all: &mut Vec<Diagnosis>, new: Diagnosis) {
 }
 
 /// Returns a machine that receives datagrams from all `senders`, and is neither one of the senders
-/// nor `except`.
+/// nor `excluded_machine`.
 pub(crate) fn witness<'a>(
     cluster: &'a Cluster,
     senders: &[usize],
-    except: usize,
+    excluded_machine: usize,
 ) -> Option<&'a Machine> {
     let machines = &cluster.machines;
     let receives = |receiver: &Machine| {
@@ -138,7 +138,7 @@ pub(crate) fn witness<'a>(
     };
 
     let candidates =
-        (0..machines.len()).filter(|index| !senders.contains(index) && *index != except);
+        (0..machines.len()).filter(|index| !senders.contains(index) && *index != excluded_machine);
     candidates.filter_map(|index| machines.get(index)).find(|machine| receives(machine))
 }
 

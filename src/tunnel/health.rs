@@ -81,7 +81,9 @@ macro_rules! troubles {
 
 #[expect(clippy::expect_used, reason = "it is only evaluated at compile time")]
 const fn label_of(cause: Cause, side: Side) -> &'static str {
-    cause.trouble_label(side).expect("the row of this cause has no trouble label for this side")
+    cause
+        .peer_trouble_label(side)
+        .expect("the row of this cause has no trouble label for this side")
 }
 
 troubles! {

@@ -70,7 +70,7 @@ pub struct PendingGossip {
 struct Entry {
     created: Instant,
     /// The time of the last transmission.
-    sent: Instant,
+    sent_at: Instant,
     packet: Vec<u8>,
     resends: u8,
 }
@@ -138,7 +138,7 @@ impl ResendBuffer {
             }
             self.expired_packets += 1;
         }
-        self.pending.push_back(Entry { created, sent: created, packet, resends: 0 });
+        self.pending.push_back(Entry { created, sent_at: created, packet, resends: 0 });
     }
 
     /// Treats a datagram from the peer as the acknowledgement of all pending packets.
@@ -150,7 +150,7 @@ impl ResendBuffer {
     /// lost at the same time, so nothing is acknowledged.
     pub(super) fn acknowledge(&mut self, now: Instant, has_gap: bool) {
         let Some(oldest) = self.pending.front() else { return };
-        if now.saturating_duration_since(oldest.sent) > ACK_TIMEOUT {
+        if now.saturating_duration_since(oldest.sent_at) > ACK_TIMEOUT {
             self.mark_lost();
         } else if self.state == State::InFlight && !has_gap {
             self.history.append(&mut self.pending);
@@ -237,7 +237,7 @@ impl ResendBuffer {
             lost.push(entry.packet.clone());
             // Keep the packet for another resend, in case the peer misses this one too.
             if entry.resends + 1 < MAX_RESENDS {
-                self.history.push_back(Entry { sent: now, resends: entry.resends + 1, ..entry });
+                self.history.push_back(Entry { sent_at: now, resends: entry.resends + 1, ..entry });
             }
         }
         self.trim_history(now);
@@ -289,7 +289,7 @@ impl ResendBuffer {
     /// Returns true if a packet is known to be lost, and has not been resent yet.
     pub(super) fn has_lost(&self, now: Instant) -> bool {
         let is_lost =
-            |oldest: &Entry| self.state != State::InFlight || now > oldest.sent + ACK_TIMEOUT;
+            |oldest: &Entry| self.state != State::InFlight || now > oldest.sent_at + ACK_TIMEOUT;
         !self.due.is_empty() || self.pending.front().is_some_and(is_lost)
     }
 
@@ -319,7 +319,7 @@ impl ResendBuffer {
 
     fn trim_history(&mut self, now: Instant) {
         let is_old = |entry: &Entry| {
-            now.saturating_duration_since(entry.sent) > HISTORY_TTL
+            now.saturating_duration_since(entry.sent_at) > HISTORY_TTL
                 || now.saturating_duration_since(entry.created) > self.max_age
         };
         while self.history.len() > MAX_PACKETS || self.history.front().is_some_and(is_old) {

@@ -114,7 +114,7 @@ pub(super) struct Resets {
 #[derive(Clone, Copy, Debug)]
 struct Attempt {
     syn: Segment,
-    sent: Instant,
+    sent_at: Instant,
 }
 
 impl Resets {
@@ -122,7 +122,7 @@ impl Resets {
     pub(super) fn begin_join(&mut self, now: Instant) {
         let is_recent = |at: Instant| now < at + NOTICE_DELAY;
         // Older attempts belong to the previous process.
-        self.attempts.retain(|attempt| is_recent(attempt.sent));
+        self.attempts.retain(|attempt| is_recent(attempt.sent_at));
         let has_joined = self.attempts.is_empty() && self.last_response.is_some_and(is_recent);
         self.join_started = (!has_joined).then_some(now);
     }
@@ -145,7 +145,7 @@ impl Resets {
         if self.attempts.len() == MAX_ATTEMPTS {
             self.attempts.pop_front();
         }
-        self.attempts.push_back(retransmitted.unwrap_or(Attempt { syn: segment, sent: now }));
+        self.attempts.push_back(retransmitted.unwrap_or(Attempt { syn: segment, sent_at: now }));
     }
 
     /// Handles the peer's response to a SYN. `response` is `None` for an ICMP error.
@@ -162,7 +162,7 @@ impl Resets {
 
     /// Returns the time of the next [`Self::poll`].
     pub(super) fn deadline(&self, link: impl FnOnce() -> Link) -> Option<Instant> {
-        let oldest = self.attempts.front()?.sent + CONNECT_TIME;
+        let oldest = self.attempts.front()?.sent_at + CONNECT_TIME;
         let link = link();
         let outage =
             self.unreachable_at(link).and_then(|at| self.next_recheck.max(Some(at.max(oldest))));
@@ -172,7 +172,7 @@ impl Resets {
     /// Returns the packets that abort the attempts that are due.
     pub(super) fn poll(&mut self, now: Instant, link: Link, cluster: &Cluster) -> Vec<Vec<u8>> {
         let Cluster { others, exchanges_frequently } = cluster;
-        self.attempts.retain(|attempt| now < attempt.sent + ATTEMPT_TTL);
+        self.attempts.retain(|attempt| now < attempt.sent_at + ATTEMPT_TTL);
         let unreachable_since = self.unreachable_at(link).filter(|at| *at <= now);
         let stalls_others = unreachable_since
             .is_some_and(|at| others.iter().any(|other| other.is_unaffected(now, at)));
@@ -182,8 +182,8 @@ impl Resets {
         let is_join_over = self.join_deadline(link).is_some_and(|deadline| deadline <= now);
         let is_joining = self.join_started.is_some();
         let mut packets = Vec::new();
-        self.attempts.retain(|&Attempt { syn, sent }| {
-            let must_abort = is_join_over || (must_abort_early && now >= sent + CONNECT_TIME);
+        self.attempts.retain(|&Attempt { syn, sent_at }| {
+            let must_abort = is_join_over || (must_abort_early && now >= sent_at + CONNECT_TIME);
             if !must_abort {
                 return true;
             }
@@ -209,10 +209,10 @@ impl Resets {
     /// That is after the grace period, and after a reachable peer could have answered the last SYN.
     fn join_deadline(&self, link: Link) -> Option<Instant> {
         let started = self.join_started?;
-        let sent = self.attempts.back()?.sent;
-        let is_unreachable = self.unreachable_at(link).is_some_and(|at| at <= sent);
+        let sent_at = self.attempts.back()?.sent_at;
+        let is_unreachable = self.unreachable_at(link).is_some_and(|at| at <= sent_at);
         let timeout = if is_unreachable { CONNECT_TIME } else { self.response_timeout() };
-        Some((started + GRACE_PERIOD).max(sent + timeout))
+        Some((started + GRACE_PERIOD).max(sent_at + timeout))
     }
 
     /// Returns the time from which the peer counts as unreachable, unless it responds.

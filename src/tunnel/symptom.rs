@@ -43,7 +43,7 @@ impl Symptom {
 
     /// Returns the label in metrics, `status --json`, reports and the outage log.
     pub(crate) fn label(self) -> &'static str {
-        self.cause.trouble_label(self.side).unwrap_or(self.cause.label())
+        self.cause.peer_trouble_label(self.side).unwrap_or(self.cause.label())
     }
 
     /// Returns the symptom that takes precedence in the table of causes.

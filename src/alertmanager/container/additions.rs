@@ -68,7 +68,7 @@ impl<'a> Additions<'a> {
         }
         let mut text = match self.container.details.service() {
             Some(service) => self.for_compose(machine, service),
-            None => self.for_run(machine),
+            None => self.for_docker_run(machine),
         };
 
         text.push('\n');
@@ -135,7 +135,7 @@ impl<'a> Additions<'a> {
         text
     }
 
-    fn for_run(&self, machine: &str) -> String {
+    fn for_docker_run(&self, machine: &str) -> String {
         let volumes = self.volumes(self.volume.map_or("", |volume| &volume.name));
         let mut options: Vec<_> =
             volumes.iter().map(|volume| format!("--volume {}", shell::quote(volume))).collect();

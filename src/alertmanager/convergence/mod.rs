@@ -301,14 +301,14 @@ impl Convergence {
 /// machine has sent a report.
 fn unchecked(
     unknown: &[String],
-    local: Option<&Local>,
+    local_member: Option<&Local>,
     observed: Option<&Observed>,
 ) -> Vec<String> {
     let mut unchecked = Vec::new();
     for both in unknown {
         unchecked.push(format!("the tunnel between {both}: neither reports"));
     }
-    if local.is_some_and(|local| !matches!(local.api, Api::Ready | Api::Settling)) {
+    if local_member.is_some_and(|member| !matches!(member.api, Api::Ready | Api::Settling)) {
         unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
     }
     if observed.is_some_and(may_hide_start_delay) {

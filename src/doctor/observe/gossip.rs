@@ -40,7 +40,7 @@ pub(super) fn probe(
             && alertmanager.strays.is_empty()
         {
             let expected = config.peers.iter().filter(|peer| config.gossips_with(peer)).count();
-            let listing = listing(facts, netns, member, listed, &peers);
+            let listing = compare_member_list(facts, netns, member, listed, &peers);
             gossip.listing =
                 Some(MemberListing { has_all_peers: peers.len() >= expected, ..listing });
         }
@@ -79,7 +79,8 @@ fn confirm_above(
     (second > limit).then_some(first.min(second))
 }
 
-fn listing(
+/// Compares the healthy peers with the member list, and probes their gossip ports.
+fn compare_member_list(
     facts: &Facts,
     netns: &OverlayNetns,
     member: &Member,

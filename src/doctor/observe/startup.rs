@@ -19,13 +19,13 @@ const CONTAINER_CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "pod
 
 pub(super) fn inspect(config: &Config, member: Process) -> Startup {
     let found = match member.other_container() {
-        Some((engine, id)) => container(config, &id, engine == "podman"),
-        None => service(member),
+        Some((engine, id)) => container_startup(config, &id, engine == "podman"),
+        None => service_startup(member),
     };
     found.unwrap_or_default()
 }
 
-fn service(member: Process) -> Option<Startup> {
+fn service_startup(member: Process) -> Option<Startup> {
     let properties = show(&[&system_unit(member)?]).pop()?;
     let main = Process { pid: properties.value("MainPID")?.parse().ok()? };
     let is_wrapper = |parent: &Process| WRAPPERS.contains(&parent.name().as_str());
@@ -36,7 +36,7 @@ fn service(member: Process) -> Option<Startup> {
     Some(Startup::Service(Unit { restarts, ..unit }))
 }
 
-fn container(config: &Config, id: &str, is_podman: bool) -> Option<Startup> {
+fn container_startup(config: &Config, id: &str, is_podman: bool) -> Option<Startup> {
     let details = Docker::new(&config.docker_socket, engine::LIMIT).ok()?.details(id).ok()??;
     let mut container = OwnedContainer { details, unit: None, is_podman };
 

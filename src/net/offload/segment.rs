@@ -24,11 +24,11 @@ pub struct Segments<'a> {
     packet: &'a [u8],
     protocol: u8,
     /// Offset of the transport header.
-    transport: usize,
+    transport_offset: usize,
     /// Offset of the payload.
     payload_offset: usize,
     /// Payload length of each segment but the last, which may be shorter.
-    size: usize,
+    segment_size: usize,
     /// Offset of the checksum field that must be completed; `None` if the kernel has already
     /// computed the checksum.
     checksum: Option<usize>,
@@ -57,9 +57,9 @@ impl<'a> Segments<'a> {
         let unsegmented = Self {
             packet,
             protocol: headers.protocol,
-            transport,
+            transport_offset: transport,
             payload_offset: 0,
-            size: packet.len(),
+            segment_size: packet.len(),
             checksum,
             consumed_len: Some(0),
         };
@@ -78,7 +78,7 @@ impl<'a> Segments<'a> {
             && checksum == Some(transport + checksum_offset)
             && offload.gso_size > 0
             && payload_offset <= packet.len();
-        let large = Self { payload_offset, size: offload.gso_size.into(), ..unsegmented };
+        let large = Self { payload_offset, segment_size: offload.gso_size.into(), ..unsegmented };
         is_consistent.then_some(large).ok_or(Unusable)
     }
 
@@ -87,19 +87,20 @@ impl<'a> Segments<'a> {
     pub fn next(&mut self, out: &mut [u8]) -> Option<usize> {
         let begin = self.consumed_len.take()?;
         let rest = self.packet.get(self.payload_offset + begin..)?;
-        let payload = rest.get(..self.size).unwrap_or(rest);
+        let payload = rest.get(..self.segment_size).unwrap_or(rest);
         let length = self.payload_offset + payload.len();
         let segment = out.get_mut(..length)?;
         // Sum the payload before copying it. A packet that was queued is no longer in the CPU
         // cache, and the additions can run while the CPU waits for memory.
-        let checksummed_payload = payload.get(self.transport.saturating_sub(self.payload_offset)..);
+        let checksummed_payload =
+            payload.get(self.transport_offset.saturating_sub(self.payload_offset)..);
         let payload_sum = self.checksum.and(checksummed_payload).map_or(0, sum);
         let (headers, payload_out) = segment.split_at_mut_checked(self.payload_offset)?;
         headers.copy_from_slice(self.packet.get(..self.payload_offset)?);
         payload_out.copy_from_slice(payload);
         let is_last = payload.len() == rest.len();
         if !is_last {
-            self.consumed_len = Some(begin + self.size);
+            self.consumed_len = Some(begin + self.segment_size);
         }
         if self.payload_offset > 0 {
             self.write_headers(segment, begin, is_last)?;
@@ -109,10 +110,10 @@ impl<'a> Segments<'a> {
             // includes the length of the unsegmented packet, so subtract that length and add this
             // segment's.
             let (before, after) = (self.packet.len(), segment.len());
-            let length = u64::from(!fold((before - self.transport) as u64))
-                + (after - self.transport) as u64;
+            let length = u64::from(!fold((before - self.transport_offset) as u64))
+                + (after - self.transport_offset) as u64;
             let length = if self.payload_offset > 0 { length } else { 0 };
-            let header_sum = segment.get(self.transport..self.payload_offset).map_or(0, sum);
+            let header_sum = segment.get(self.transport_offset..self.payload_offset).map_or(0, sum);
             let checksum = !fold(length + header_sum + payload_sum);
             // Write a checksum of 0 as 0xffff, because in UDP 0 means "no checksum" (RFC 768).
             // Other protocols treat the two values as equal.
@@ -130,9 +131,9 @@ impl<'a> Segments<'a> {
     /// Updates lengths, identification, sequence number and flags in the headers of a segment.
     fn write_headers(&self, segment: &mut [u8], begin: usize, is_last: bool) -> Option<()> {
         let length = segment.len();
-        let (ip, transport) = segment.split_at_mut_checked(self.transport)?;
+        let (ip, transport) = segment.split_at_mut_checked(self.transport_offset)?;
         if ip.first()? >> 4 == 4 {
-            let index = (begin / self.size) as u16;
+            let index = (begin / self.segment_size) as u16;
             let id = read_u16(ip, 4)? as u16;
             write_u16(ip, 2, length as u16)?;
             write_u16(ip, 4, id.wrapping_add(index))?;
@@ -143,7 +144,7 @@ impl<'a> Segments<'a> {
             write_u16(ip, 4, (length - 40) as u16)?;
         }
         if self.protocol == UDP {
-            return write_u16(transport, 4, (length - self.transport) as u16);
+            return write_u16(transport, 4, (length - self.transport_offset) as u16);
         }
         let [_, _, _, _, s0, s1, s2, s3, _, _, _, _, _, flags, ..] = transport else { return None };
         let sequence = u32::from_be_bytes([*s0, *s1, *s2, *s3]).wrapping_add(begin as u32);

@@ -256,7 +256,7 @@ impl Active {
         let Generation { config, sockets, .. } = &mut self.current;
         let worker = self.worker.as_ref();
 
-        let removed = sockets.restore(&config.interface.name, worker, deployment);
+        let removed = sockets.recreate_removed(&config.interface.name, worker, deployment);
         for path in &removed {
             warn!("another program had removed {}: corrected", path.display());
         }
@@ -267,7 +267,7 @@ impl Active {
         if sockets.restore_port(config, worker, service) {
             info!(port = config.interface.listen_port, "the UDP port is free: using it");
         }
-        sockets.restore_tcp(config.interface.fwmark, worker);
+        sockets.retry_tcp_ports(config.interface.fwmark, worker);
 
         removed.len() as u64
     }

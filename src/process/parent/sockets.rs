@@ -137,7 +137,7 @@ impl Sockets {
     ///
     /// Returns the paths of the recreated files. While the control socket's file is missing,
     /// `hushwire status` and `wg` cannot find this hushwire.
-    pub(super) fn restore(
+    pub(super) fn recreate_removed(
         &mut self,
         interface: &str,
         worker: Option<&Child>,
@@ -225,9 +225,9 @@ impl Sockets {
         true
     }
 
-    /// Opens the TCP ports that were in use before, and sends them to the worker.
-    pub(super) fn restore_tcp(&mut self, fwmark: u32, worker: Option<&Child>) {
-        self.tcp.restore(fwmark, worker);
+    /// Retries the TCP ports that could not be opened, and sends their sockets to the worker.
+    pub(super) fn retry_tcp_ports(&mut self, fwmark: u32, worker: Option<&Child>) {
+        self.tcp.retry_failed(fwmark, worker);
     }
 
     /// Sends a new worker the UDP port in use if that is not the configured port, so that `status`

@@ -43,7 +43,7 @@ impl TcpPorts {
     }
 
     /// Retries the ports that could not be opened, and sends their sockets to the worker.
-    pub(super) fn restore(&mut self, fwmark: u32, worker: Option<&Child>) {
+    pub(super) fn retry_failed(&mut self, fwmark: u32, worker: Option<&Child>) {
         for (port, problem) in std::mem::take(&mut self.failed_ports) {
             let Ok(listener) = tcp::listen(port, fwmark) else {
                 // The status keeps showing the first reason.

@@ -47,7 +47,7 @@ struct PeerProbes {
     is_ignored: bool,
     /// True if a response to an ingress probe would miss the interface for a reason other than a
     /// firewall, such as a wrong route.
-    cannot_respond: bool,
+    response_misses_interface: bool,
 }
 
 impl Probes {
@@ -135,7 +135,7 @@ impl Probes {
     /// Records for each peer whether the response to an ingress probe can reach the interface.
     pub(super) fn set_can_respond(&mut self, can_respond: impl Fn(IpAddr, IpAddr) -> bool) {
         for peer in self.peers.values_mut() {
-            peer.cannot_respond =
+            peer.response_misses_interface =
                 peer.ingress.members().is_some_and(|(peer, own)| !can_respond(peer, own));
         }
     }
@@ -148,7 +148,7 @@ impl Probes {
         rng: &mut fastrand::Rng,
         tun: &mut Joiner,
     ) {
-        for peer in self.peers.values_mut().filter(|peer| peer.cannot_respond) {
+        for peer in self.peers.values_mut().filter(|peer| peer.response_misses_interface) {
             // Responses cannot reach the interface, so their absence is no evidence of a firewall.
             peer.ingress.reset();
             peer.syns.reset_incoming();
@@ -158,7 +158,7 @@ impl Probes {
         }
         let was_reliable = self.round.is_reliable();
         self.round = Round::begin(now, rng);
-        for peer in self.peers.values_mut().filter(|peer| !peer.cannot_respond) {
+        for peer in self.peers.values_mut().filter(|peer| !peer.response_misses_interface) {
             if let Some(syn) = peer.ingress.next_syn(&self.round, port, was_reliable) {
                 tun.inject(&syn);
             }

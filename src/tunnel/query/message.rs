@@ -28,7 +28,7 @@ const HEADERS_V6: usize = 40 + 8;
 
 /// Eight bytes of hop-by-hop options. Bits 01 at the beginning of the experimental option 0x5e
 /// (RFC 4727) mean "discard".
-const DISCARD: [u8; 8] = [ICMPV6, 0, 0x5e, 4, 0, 0, 0, 0];
+const DISCARD_OPTION_HEADER: [u8; 8] = [ICMPV6, 0, 0x5e, 4, 0, 0, 0, 0];
 
 /// A request or a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +96,8 @@ impl<'a> Message<'a> {
             (IpAddr::V6(from), IpAddr::V6(to)) => {
                 let [high, low] = total.checked_sub(40)?.to_be_bytes();
                 let header = [0x60, 0, 0, 0, high, low, 0, 64];
-                let header = [&header[..], &from.octets(), &to.octets(), &DISCARD].concat();
+                let header =
+                    [&header[..], &from.octets(), &to.octets(), &DISCARD_OPTION_HEADER].concat();
                 (header, if self.is_response { REPLY_V6 } else { REQUEST_V6 })
             }
             _ => return None,
