@@ -24,7 +24,7 @@ use crate::tunnel::PublicKey;
 const DROP_IN: &str = include_str!("../../../../config/systemd/hushwire.service.d/container.conf");
 /// The suffix of the file in which `attach` records its steps, so that `detach` can undo them.
 /// `ENABLED`, `STARTED` and `INSTALLED_FIREWALL` are the possible lines of that file.
-const UNDO_RECORD_SUFFIX: &str = ".attach";
+const RECORD: &str = ".attach";
 const ENABLED: &str = "enabled";
 const STARTED: &str = "started";
 const INSTALLED_FIREWALL: &str = "firewall";
@@ -127,7 +127,7 @@ impl Host {
     pub(super) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
         let pending_cleanup = self.leaving();
         let detached = self.in_transaction(|transaction| {
-            let path = transaction.state_file(UNDO_RECORD_SUFFIX);
+            let path = transaction.state_file(RECORD);
             let record = fs::read_to_string(&path).unwrap_or_default();
             if may_restart {
                 record_leaving(transaction, self.own_netns().as_ref())?;
@@ -372,7 +372,7 @@ fn interface_problem(status: &DaemonState, netns: Option<&Netns>) -> Option<Stri
 /// Records whether this `attach` will enable the service, start it, or install the firewall table,
 /// so that `detach` can undo those steps.
 fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
-    let path = transaction.state_file(UNDO_RECORD_SUFFIX);
+    let path = transaction.state_file(RECORD);
     let before = fs::read_to_string(&path).unwrap_or_default();
     let was_stopped = will_start && !transaction.was_started();
     let steps = [
