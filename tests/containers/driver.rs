@@ -37,7 +37,8 @@ fn stock_container_joins_on_every_start() {
     let (mut tunnel, docker) = driver(lab.machine(1), &identities, &[]);
     let run = || {
         let flags = tunnel.alertmanager_flags();
-        docker.run_alertmanager("am", &["--network", "gossip"], &flags);
+        let options = ["--network", "gossip", "--restart", "always", "--stop-signal", "SIGTERM"];
+        docker.run_alertmanager("am", &options, &flags);
     };
     member.sees_joining("docker run", run);
     assert_eq!(docker.inspect("am", "{{.HostConfig.Sysctls}} {{.HostConfig.CapAdd}}"), "map[] []");
