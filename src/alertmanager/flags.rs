@@ -228,9 +228,8 @@ impl Flags {
 
     /// Returns the address flags for a step of a migration.
     ///
-    /// A socket on all addresses sends from the address of the outgoing interface. Such a socket
-    /// therefore reaches members on the overlay and outside it, and the firewall needs no
-    /// exception.
+    /// A socket on all addresses sends from the address of the outgoing interface. So the socket
+    /// reaches members on the overlay and outside it, and the firewall needs no exception.
     pub(crate) fn migrating(&self, step: Migration, membership: &Membership) -> Vec<String> {
         // `0.0.0.0` covers IPv6 too, because Go opens a dual-stack socket for it.
         let wildcard = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), membership.own.port());

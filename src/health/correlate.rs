@@ -282,8 +282,8 @@ fn config_hash(cluster: &Cluster, index: usize) -> Option<u64> {
 
 /// Blames a single machine if it appears in several two-machine diagnoses with this cause.
 ///
-/// Those diagnoses are replaced by one diagnosis for that machine. The machine that appears most
-/// often is handled first.
+/// One diagnosis for the machine replaces them. The machine that appears most often is handled
+/// first.
 fn attribute_to_outlier(machines: usize, all: &mut Vec<Diagnosis>, cause: Cause) {
     let involves = |diagnosis: &Diagnosis, index| {
         diagnosis.kind == cause && diagnosis.at.len() == 2 && diagnosis.at.contains(&index)

@@ -193,7 +193,7 @@ impl Device {
     /// Returns true if the packet is one of our own datagrams, which the routing table has sent
     /// back into the tunnel.
     ///
-    /// Such a packet would be encapsulated in an endless loop (kernel: socket.c, `send4`, `ELOOP`).
+    /// The packet would be encapsulated in an endless loop (kernel: socket.c, `send4`, `ELOOP`).
     fn is_own_datagram(&self, headers: &Headers) -> bool {
         if headers.protocol != ip::UDP {
             return false;

@@ -568,7 +568,7 @@ fn warn(warning: Option<String>) {
     }
 }
 
-/// Lists the peers whose members have joined the cluster, and the peers whose members have not.
+/// Lists the peers in two groups: with and without a member in the cluster.
 fn describe_peers(peers: Option<Peers>, config: &Config) -> String {
     let Some(Peers { joined, apart, absent }) = peers else {
         return "\nmembers not checked, because of TLS".to_owned();

@@ -250,7 +250,7 @@ impl Active {
         pass
     }
 
-    /// Reopens sockets whose file was removed, or whose port was in use. Returns the number of
+    /// Reopens a socket if its file was removed, or if its port was in use. Returns the number of
     /// socket files that were recreated.
     pub(super) fn restore_sockets(&mut self, service: &Service, deployment: &Deployment) -> u64 {
         let Generation { config, sockets, .. } = &mut self.current;
