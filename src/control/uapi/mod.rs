@@ -7,11 +7,13 @@
 //! hushwire adds four requests to `get=1` and `set=1`:
 //!
 //! - `status=1` returns a [`DaemonState`](crate::health::state::DaemonState) as one line of JSON.
-//! `get=1` has a fixed set of keys, which cannot carry peer names, drop counters or the state of
-//! the interface. - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as
-//! JSON, with the   views of the other machines. The queries go through the tunnel. -
-//! `outages=FROM-TO` returns the recorded [outages](crate::health::outages::record) between two
-//! Unix times, as JSON. - `reload=1` makes hushwire reload its configuration.
+//!   `get=1` has a fixed set of keys, which cannot carry peer names, drop counters or the state of
+//!   the interface.
+//! - `cluster=1` returns a [`ClusterState`](crate::health::state::ClusterState) as JSON, with the
+//!   views of the other machines. Those machines are queried through the tunnel.
+//! - `outages=FROM-TO` returns the recorded [outages](crate::health::outages::record) between two
+//!   Unix times, as JSON.
+//! - `reload=1` makes hushwire reload its configuration.
 //!
 //! If the local Alertmanager has a cluster label, the reply to `get=1` begins with `gossip_label=`,
 //! which `wg` ignores.
