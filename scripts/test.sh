@@ -25,6 +25,7 @@ readonly PARTS='
   build               quick    -                         compiles the tests
   cargo-test          quick    -                         plain "cargo test"
   machines            quick    programs,build            tests/machines; with --quick, a selection
+  downloads           default  programs                  fetches what the checks and the packages need
   slow-machines       default  programs,build            its tests that wait for minutes
   timed               quick    programs,build            the tests that need an idle machine; with --quick, a selection
   other-suites        default  programs,build            small suites that need namespaces or programs
@@ -197,6 +198,7 @@ lane_build() {
 lane_tools() {
   input programs
   input more-programs
+  part downloads
   part format
   input boot-tree
 }
@@ -318,6 +320,15 @@ debian_packages() {
   ! includes gate || python_venv
 }
 
+# The parts would fetch these themselves, but run at idle priority. Beside the tests, such a process can wait so long for
+# the CPU that the server closes its connection.
+part_downloads() {
+  cargo fetch --locked --quiet --manifest-path tests/Cargo.toml --target "$(rustc --print host-tuple)" &&
+    install_manifest_types || return 1
+  includes gate || return 0
+  rust_targets "$ARCH-unknown-linux-musl" && crate cargo-auditable "$AUDITABLE" --debug && install_python_linters
+}
+
 # rust_component SUBCOMMAND: installs a missing subcommand of cargo.
 rust_component() {
   ! cargo "$1" --version &>/dev/null || return 0
@@ -399,7 +410,7 @@ part_architectures() {
 
 # Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.
 part_python() {
-  python_tools "ruff==$RUFF" "mypy==$MYPY" || return 1
+  install_python_linters || return 1
   local tools=$PWD/target/tools/python/bin folder
   for folder in tests/notifications tests/mistakes; do
     (
@@ -412,6 +423,10 @@ part_python() {
   "$tools/ruff" format --check --no-cache --config "$settings" "$module" &&
     "$tools/ruff" check --no-cache --config "$settings" --target-version py37 "$module" &&
     "$tools/mypy" --config-file "$settings" --cache-dir target/tools/mypy-cache --ignore-missing-imports "$module"
+}
+
+install_python_linters() {
+  python_tools "ruff==$RUFF" "mypy==$MYPY"
 }
 
 part_workflows() {
@@ -571,9 +586,12 @@ verify() {
 
 # Checks the operator's resource against its published type, which comes from the npm registry.
 part_manifests() {
+  install_manifest_types && npm --prefix tests/kubernetes test --silent
+}
+
+install_manifest_types() {
   [[ -d tests/kubernetes/node_modules ]] || notice 'installing from npm to tests/kubernetes: the types of the manifests'
-  npm --prefix tests/kubernetes install --silent --ignore-scripts --no-package-lock &&
-    npm --prefix tests/kubernetes test --silent
+  npm --prefix tests/kubernetes install --silent --ignore-scripts --no-package-lock --no-audit
 }
 
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
