@@ -25,7 +25,7 @@ readonly PARTS='
   build               quick    -                         compiles the tests
   cargo-test          quick    -                         plain "cargo test"
   machines            quick    programs,build            tests/machines; with --quick, a selection
-  downloads           default  programs                  fetches what the checks and the packages need
+  downloads           default  programs                  installs the crates and tools of later parts
   slow-machines       default  programs,build            its tests that wait for minutes
   timed               quick    programs,build            the tests that need an idle machine; with --quick, a selection
   other-suites        default  programs,build            small suites that need namespaces or programs
@@ -320,8 +320,8 @@ debian_packages() {
   ! includes gate || python_venv
 }
 
-# The parts would fetch these themselves, but run at idle priority. Beside the tests, such a process can wait so long for
-# the CPU that the server closes its connection.
+# The later parts would fetch these themselves, but run at idle priority. Beside the tests, such a process can wait so long
+# for the CPU that the server closes its connection. This omits the tools of --all, and crates that only the last release uses.
 part_downloads() {
   cargo fetch --locked --quiet --manifest-path tests/Cargo.toml --target "$(rustc --print host-tuple)" &&
     install_manifest_types || return 1
