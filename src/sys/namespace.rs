@@ -12,6 +12,8 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::parallel::{self, Job};
+
 // The public name that `PidFd` had in versions 0.3 to 0.10.
 #[doc(hidden)]
 pub use super::pidfd::PidFd as Process;
@@ -50,13 +52,20 @@ impl Namespace {
     /// # Errors
     /// `EPERM` without `CAP_SYS_ADMIN`, `EINVAL` if the file is not a network namespace.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+        let mut result = None;
+        self.run_inside(Box::new(|| result = Some(work())))?;
+        result.ok_or_else(|| io::Error::other("the thread returned no result"))
+    }
+
+    fn run_inside(&self, job: Job) -> io::Result<()> {
         thread::scope(|scope| {
             let thread = thread::Builder::new().name("namespace".into());
             let thread = thread.spawn_scoped(scope, || {
                 move_into_link_name_space(self.as_fd(), Some(LinkNameSpaceType::Network))?;
-                Ok(work())
+                job();
+                Ok(())
             })?;
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            parallel::join(thread)
         })
     }
 }
