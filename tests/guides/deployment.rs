@@ -297,7 +297,7 @@ fn stat_panels_show_the_present_state() {
             for metric in ["overlay_attached", "config_hash", "settings_hash"] {
                 add(&format!("hushwire_{metric}"), "", "1");
             }
-            add("hushwire_build_info", "version='0.16.0'", "1");
+            add("hushwire_build_info", "version='0.17.0'", "1");
             for peer in (1..=3).filter(|peer| *peer != own) {
                 let pair = (own.min(peer), own.max(peer));
                 let is_down = stopped.contains(&peer) || cut == Some(pair);
