@@ -52,7 +52,8 @@ impl Egress<'_> {
         table.rules_for(SADDR, self.own_addresses.iter().copied(), jump("stray"));
 
         if let Some(strict_rules) = self.strict_rules {
-            strict_rules.add_chains(table, self.port, self.closed_networks, self.can_reject);
+            let Self { port, group, closed_networks, can_reject, .. } = *self;
+            strict_rules.add_chains(table, port, group, closed_networks, can_reject);
         }
 
         // `send`: the output hook. Accepts packets for the tunnel and for loopback. Other packets

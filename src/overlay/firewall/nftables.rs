@@ -71,6 +71,9 @@ pub const IIFGROUP: Field = ("meta", &[libc::NFT_META_IIFGROUP]);
 pub const IIF: Field = ("meta", &[libc::NFT_META_IIF]);
 pub const OIFGROUP: Field = ("meta", &[libc::NFT_META_OIFGROUP]);
 pub const OIF: Field = ("meta", &[libc::NFT_META_OIF]);
+/// The link types of the interfaces, as `ARPHRD_` numbers of 16 bits.
+pub(super) const IIFTYPE: Field = ("meta", &[libc::NFT_META_IIFTYPE]);
+pub(super) const OIFTYPE: Field = ("meta", &[libc::NFT_META_OIFTYPE]);
 /// The index of the loopback interface in every namespace, in the byte order of [`IIF`] and
 /// [`OIF`].
 pub const LOOPBACK: &[u8] = &1u32.to_ne_bytes();
@@ -345,6 +348,11 @@ pub fn has_any_bit(field: Field, mask: &[u8]) -> Vec<u8> {
     [load(field), and(mask), cmp(libc::NFT_CMP_NEQ, &vec![0; mask.len()])].concat()
 }
 
+/// Returns the expressions that match a packet if the field's bits in `mask` have this value.
+pub(super) fn has_bits(field: Field, mask: &[u8], value: &[u8]) -> Vec<u8> {
+    [load(field), and(mask), cmp(libc::NFT_CMP_EQ, value)].concat()
+}
+
 /// Returns the expressions that match a packet with these bytes at an offset from its transport
 /// header.
 pub(super) fn transport_has(offset: usize, bytes: &[u8]) -> Vec<u8> {
@@ -356,9 +364,7 @@ pub(super) fn transport_has(offset: usize, bytes: &[u8]) -> Vec<u8> {
 pub(super) fn tcp_data_starts_with(header_words: u8, bytes: &[u8]) -> Vec<u8> {
     [
         is(L4PROTO, &[libc::IPPROTO_TCP as u8]),
-        load(TCP_HEADER_LEN),
-        and(&[0xf0]),
-        cmp(libc::NFT_CMP_EQ, &[header_words << 4]),
+        has_bits(TCP_HEADER_LEN, &[0xf0], &[header_words << 4]),
         transport_has(4 * usize::from(header_words), bytes),
     ]
     .concat()

@@ -33,8 +33,9 @@ use libc::{IPPROTO_TCP as TCP, IPPROTO_UDP as UDP};
 
 use super::STRAY_COUNTER;
 use super::nftables::{
-    self, ACCEPT, CONTINUE, DPORT, DROP, Field, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIFGROUP, SKUID,
-    SPORT, Table, Verdict, counter, goto, has_any_bit, is, is_not, jump, tcp_data_starts_with,
+    self, ACCEPT, CONTINUE, DPORT, DROP, Field, IIF, IIFGROUP, IIFTYPE, L4PROTO, LOOPBACK,
+    OIFGROUP, OIFTYPE, SKUID, SPORT, Table, Verdict, counter, goto, has_any_bit, has_bits, is,
+    is_not, jump, tcp_data_starts_with,
 };
 use crate::sys::netlink::Netlink;
 
@@ -84,11 +85,13 @@ pub(crate) struct StrictRules {
 }
 
 impl StrictRules {
-    /// Adds the chains. The caller's `output` chain must jump to [`OUTGOING_CHAIN`].
+    /// Adds the chains. The caller's `output` chain must accept the packets for the interface
+    /// in `group`, and then jump to [`OUTGOING_CHAIN`].
     pub(super) fn add_chains(
         &self,
         table: &mut Table,
         port: u16,
+        group: &[u8],
         closed_networks: &BTreeSet<IpNet>,
         can_reject: bool,
     ) {
@@ -103,7 +106,7 @@ impl StrictRules {
 
         // `strict_out`: refuses gossip that leaves by an interface that belongs to no hushwire.
         table.chain(OUTGOING_CHAIN, None);
-        table.rule(&is_overlay_interface(OIFGROUP), ACCEPT);
+        table.rule(&is_other_overlay(OIFTYPE, OIFGROUP), ACCEPT);
         // Leave packets for overlay addresses to the other chains, which drop them silently. A
         // reset would end connections that must survive a restart of hushwire.
         table.rules_to(closed_networks.iter().copied(), ACCEPT);
@@ -129,7 +132,8 @@ impl StrictRules {
         // rule cannot see which user will receive a datagram, so UDP is dropped unless another user
         // is known to listen on the destination address.
         table.chain("strict_in", None);
-        table.rule(&is_overlay_interface(IIFGROUP), ACCEPT);
+        table.rule(&[is(IIFGROUP, group)], ACCEPT);
+        table.rule(&is_other_overlay(IIFTYPE, IIFGROUP), ACCEPT);
         add_destinations(table, &self.exposed, goto("exposed"));
         add_destinations(table, &self.foreign, ACCEPT);
         table.rule(std::slice::from_ref(&udp), DROP);
@@ -189,12 +193,17 @@ fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Ve
     }
 }
 
-/// Returns the expressions that match the interface of any hushwire, by its interface group.
+/// Returns the expressions that match the interface of another hushwire.
 ///
-/// The group must be odd and have one of the bits 8 to 23 set. Our groups are odd 24-bit hashes,
-/// whereas operators use small numbers.
-fn is_overlay_interface(group: Field) -> [Vec<u8>; 2] {
-    [1, 0xff_ff00_u32].map(|bits| has_any_bit(group, &bits.to_ne_bytes()))
+/// That is a TUN whose group is an odd 24-bit hash. Groups below 4096 don't count, because
+/// operators use small numbers, such as VLAN IDs; one name in 4096 has such a hash. Other VPNs have
+/// a TUN's link type too, which config/security names as an exception.
+fn is_other_overlay(link_type: Field, group: Field) -> [Vec<u8>; 3] {
+    [
+        is(link_type, &libc::ARPHRD_NONE.to_ne_bytes()),
+        has_bits(group, &0xff00_0001_u32.to_ne_bytes(), &1_u32.to_ne_bytes()),
+        has_any_bit(group, &0x00ff_f000_u32.to_ne_bytes()),
+    ]
 }
 
 /// Returns the users to whom an installed table applies `strict`; `None` if the table has no rules

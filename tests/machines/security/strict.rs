@@ -159,6 +159,22 @@ fn words(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// The first group could be a VLAN's number, and the second looks like that of a hushwire.
+#[test]
+fn interface_group_of_the_uplink_lets_no_plaintext_pass() {
+    let lab = Lab::new(2);
+    let _host = Host::start(&lab, "\"root\"");
+    // A host that saves its ruleset must be able to load it again.
+    let restore = "(echo flush ruleset; nft list ruleset) >/run/saved && nft --check -f /run/saved";
+    lab.machine(1).run("sh", &["-c", restore]);
+    for group in ["301", "70001"] {
+        lab.machine(1).run("ip", &["link", "set", "eth0", "group", group]);
+        let outside = Alertmanager::start(lab.machine(2), &plaintext(2, 1, 9094, &[]));
+        let inside = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, &[]));
+        assert_apart(&lab, &inside, &outside, group);
+    }
+}
+
 #[test]
 fn receiver_on_the_gossip_port_is_notified() {
     let lab = Lab::new(2);

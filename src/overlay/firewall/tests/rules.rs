@@ -16,7 +16,7 @@ use super::super::strict::{StrictRules, Users};
 use super::host::{Host, TABLE};
 use super::run;
 use crate::config::Rule;
-use crate::overlay::{JoinSignal, Overlay};
+use crate::overlay::{JoinSignal, Overlay, group};
 
 /// The inputs of a table.
 struct Setup {
@@ -370,14 +370,29 @@ fn strict_blocks_gossip_outside_the_tunnel_and_no_notification() {
         cases +=
             &format!("\n local update+{options} underlay:4000 neighbour:9094 eth0 reset stray");
     }
-    // An operator's interface group does not pass for that of an overlay.
-    for group in [0, 1, 256] {
+    // An operator's interface group does not pass for that of an overlay, even on a TUN.
+    for group in [0, 1, 256, 301, 4095, 8192, 0x101_0001] {
         let change = |_: &Host, setup: &mut Setup| {
             run(&format!("ip link set eth0 group {group}"));
             setup.confine(Users::Only([0].into()));
         };
         assert_fates(change, &cases);
     }
+}
+
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn strict_passes_its_own_tunnel_even_if_that_has_a_small_group() {
+    let cases = "
+        hush0  udp  peer:9094  own:9094   local  passes
+        local  udp  own:9094   peer:9094  hush0  passes";
+    let change = |_: &Host, setup: &mut Setup| {
+        setup.overlay.interface = "hush11506".to_owned();
+        assert_eq!(group(&setup.overlay.interface), 1181);
+        run("ip link set hush0 group 1181");
+        setup.confine(Users::Only([0].into()));
+    };
+    assert_fates(change, cases);
 }
 
 #[test]
