@@ -84,7 +84,9 @@ impl ConfigSource {
 
         // Revoke each public key that is in the last good copy but not in the invalid file, because
         // the operator may have removed a machine. If the file cannot be read, no key is revoked.
-        let revoked = loaded.shared_config().keys_missing_in(&current);
+        // An unreadable `netns` file says nothing about the keys, so leave that file out.
+        let shared = config::parser::read_shared(&self.path).unwrap_or_default();
+        let revoked = loaded.shared_config().keys_missing_in(&shared);
         match revoked.len() {
             0 => {}
             1 => problem += ", without a public key that is not in the file",

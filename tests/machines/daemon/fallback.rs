@@ -143,6 +143,22 @@ fn machine_that_an_invalid_file_no_longer_has_stays_out() {
 }
 
 #[test]
+fn unreadable_netns_file_lets_no_removed_machine_back_in() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut tunnel = run_once(&lab, &identities);
+    tunnel.write_config(&shared_file("", &identities[..2]));
+    std::os::unix::fs::symlink("missing", tunnel.config_path().with_extension("netns")).unwrap();
+    tunnel.restart();
+    let (keys, _) = wait_for("the peers", seconds(10), || {
+        let shown = lab.machine(1).attempt("wg", &["show", "hush0", "peers"]);
+        shown.status.success().then(|| String::from_utf8_lossy(&shown.stdout).into_owned())
+    });
+    assert_eq!(keys.trim(), identities[1].public_key());
+    assert!(tunnel.process().log().contains("runs with the last good configuration"));
+}
+
+#[test]
 fn full_disk_keeps_no_removed_machine() {
     let lab = Lab::new(1);
     let machine = lab.machine(1);
