@@ -6,15 +6,17 @@
 
 use std::collections::BTreeSet;
 
+use toml_parser::Source;
+
 use super::model::{Config, Keys};
+use super::section::items;
+use super::text::plain_value;
+use super::values::public_key;
 use super::{Peer, plain};
 use crate::tunnel::PublicKey;
 
 /// Public keys that no machine may use.
 pub type Revoked = BTreeSet<PublicKey>;
-
-/// The length of a key in base64, without the trailing `=`.
-const UNPADDED_KEY_LEN: usize = 43;
 
 impl Config {
     /// Returns the public keys that are missing from the text of a newer file.
@@ -69,16 +71,31 @@ fn retain_marked<T>(items: &mut Vec<T>, marks: &[bool]) {
 /// Comments are ignored: commenting out a block removes the machine.
 fn keys(text: &str) -> BTreeSet<PublicKey> {
     let text = plain(text);
+    let mut keys = BTreeSet::new();
+
+    // A string can spell a key in many ways, such as with spaces or escapes. The lexer goes on
+    // after an error, unlike the parser.
+    let source = Source::new(&text);
+    let strings = source.lex().filter(|token| token.kind().encoding().is_some());
+    for raw in strings.filter_map(|token| source.get(token)) {
+        let mut string = String::new();
+        let _ = raw.decode_scalar(&mut string, &mut ());
+        keys.extend(items(&plain_value(&string)).filter_map(|item| public_key(item).ok()));
+    }
+
+    // A mistake in the quotes hides a key from the lexer, so also take each word that is a key.
     let code = text.lines().filter_map(|line| line.split('#').next());
-    code.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/'))
-        .filter(|word| word.len() == UNPADDED_KEY_LEN)
-        .filter_map(|word| format!("{word}=").parse().ok())
-        .collect()
+    let is_delimiter = |c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/';
+    let words = code.flat_map(|line| line.split(is_delimiter));
+    keys.extend(words.filter_map(|word| public_key(word).ok()));
+    keys
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+
+    use fastrand::Rng;
 
     use super::*;
     use crate::config::parser::parse_for_all;
@@ -105,7 +122,10 @@ mod tests {
             (format!("public_key={}", key(6)), vec![3, 4, 5]),
             (format!("# all\r{}", [3, 4].map(block).concat().replace('\n', "\r")), vec![5, 6]),
             (format!("peers = ['{}', '{}', '{}']", key(3), key(4), key(6)), vec![5]),
+            (block(3).replace("DAwM", "DA wM") + &block(4) + "[interface", vec![5, 6]),
+            (block(3) + &block(5).replace("= \"", "= \"old"), vec![4, 5, 6]),
             (String::new(), vec![]),
+            ("The Server Could Not Find The File That You Have Asked It For".to_owned(), vec![]),
             ("[interface]\nmtu = 5".to_owned(), vec![]),
         ] {
             let revoked = all.keys_missing_in(&file);
@@ -117,6 +137,97 @@ mod tests {
             let left = left.flat_map(|(first, other)| [Some(first), other]).flatten();
             let expected = [4, 6, 5].into_iter().filter(|number| !gone.contains(number)).map(key);
             assert_eq!(left.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{file}");
+        }
+    }
+
+    /// Returns a key as it may stand between quotes, with the changes that editors and mail
+    /// programs make.
+    fn spell(key: &PublicKey, quote: &str, rng: &mut Rng) -> String {
+        let mut gaps = vec![" ", "\t", "\u{a0}", "\u{3000}", "\u{200b}", "\u{ad}"];
+        if quote.len() == 3 {
+            gaps.extend(["\n", "\n    "]);
+        }
+        if quote.starts_with('"') {
+            gaps.extend([r"\n", r"\t", r"\u0020"]);
+        }
+        if quote == "\"\"\"" {
+            gaps.push("\\\n  ");
+        }
+
+        let (base64, mut text) = (key.to_string(), String::new());
+        let base64 = if rng.bool() { base64.trim_end_matches('=') } else { &base64 };
+        let rarity = *rng.choice(&[20, 100, u32::MAX]).unwrap();
+        for character in base64.chars() {
+            match rng.u32(..rarity) {
+                0 => text += &format!("{}{character}", rng.choice(&gaps).unwrap()),
+                1 if quote.starts_with('"') => text += &format!("\\u{:04x}", character as u32),
+                2 => {
+                    text.push(char::from_u32(character as u32 - '!' as u32 + '！' as u32).unwrap())
+                }
+                _ => text.push(character),
+            }
+        }
+        text
+    }
+
+    /// Returns the value of `public_key` for one key or two.
+    fn value(keys: &[PublicKey], rng: &mut Rng) -> String {
+        let quote = *rng.choice(&["\"", "'", "\"\"\"", "'''"]).unwrap();
+        let spelled: Vec<_> = keys.iter().map(|key| spell(key, quote, rng)).collect();
+        match rng.u8(..3) {
+            0 => format!("[{quote}{}{quote}]", spelled.join(&format!("{quote}, {quote}"))),
+            1 => format!("{quote}{},{quote}", spelled.join(",")),
+            _ => format!("{quote}{}{quote}", spelled.join(", ")),
+        }
+    }
+
+    /// Returns a valid file with these machines. The `removed` keys appear in its comments.
+    fn file(machines: &[Vec<PublicKey>], removed: &Revoked, rng: &mut Rng) -> String {
+        let is_inline = rng.bool();
+        let mut text = String::from(if is_inline { "peer = [\n" } else { "" });
+        for (keys, number) in machines.iter().zip(1..) {
+            let (value, ips) = (value(keys, rng), format!("allowed_ips = '10.99.0.{number}/32'"));
+            text += &match is_inline {
+                true => format!("{{ preshared_key_file = '#1', {ips}, public_key = {value} }},"),
+                false => format!("[[peer]]\n{ips}\npublic_key = {value}"),
+            };
+            for key in removed {
+                text += &format!(" # it's no longer public_key = \"{key}\"\n");
+            }
+            text += "\n";
+        }
+        text += if is_inline { "]\n" } else { "" };
+        if rng.bool() { text.replace('\n', "\r\n") } else { text }
+    }
+
+    #[test]
+    fn exactly_the_keys_that_have_left_the_file_are_revoked_in_any_spelling() {
+        let mistakes =
+            ["", "mtu = 5", "[interface", "name = \"a", "name = 'a", "<<<<<<< HEAD", "]"];
+        for seed in 0..500 {
+            let rng = &mut Rng::with_seed(seed);
+            let new_key =
+                |rng: &mut Rng| PublicKey::from_bytes(std::array::from_fn(|_| rng.u8(..)));
+            let mut machines: Vec<Vec<_>> = (0..rng.usize(2..6))
+                .map(|_| (0..rng.usize(1..=2)).map(|_| new_key(rng)).collect())
+                .collect();
+            let copy = file(&machines, &Revoked::new(), rng);
+            let copy = parse_for_all(&copy, Path::new("a")).unwrap();
+
+            let removed: Revoked =
+                machines.concat().into_iter().skip(1).filter(|_| rng.bool()).collect();
+            machines.iter_mut().for_each(|keys| keys.retain(|key| !removed.contains(key)));
+            machines.retain(|keys| !keys.is_empty());
+            let valid = file(&machines, &removed, rng);
+            let parsed = parse_for_all(&valid, Path::new("a")).unwrap();
+            assert_eq!(parsed.peers.len(), machines.len(), "seed {seed}:\n{valid}");
+
+            let mistake = rng.choice(mistakes).unwrap();
+            for text in [format!("{mistake}\n{valid}"), format!("{valid}{mistake}")] {
+                assert_eq!(copy.keys_missing_in(&text), removed, "seed {seed}:\n{text}");
+            }
+            let comments: String = valid.lines().map(|line| format!("# {line}\n")).collect();
+            assert_eq!(copy.keys_missing_in(&comments), Revoked::new(), "seed {seed}:\n{comments}");
         }
     }
 }

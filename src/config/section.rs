@@ -166,9 +166,7 @@ impl<'a> Section<'a> {
         let is_empty = list.is_empty();
         let mut valid = Vec::new();
         for (at, value) in list {
-            let values: Result<Vec<_>, _> = string(value, |text| {
-                text.trim_end_matches(',').split(',').map(|part| read(part.trim())).collect()
-            });
+            let values: Result<Vec<_>, _> = string(value, |text| items(text).map(&read).collect());
             match values {
                 Ok(values) => valid.extend(values.into_iter().map(|value| (at, value))),
                 Err(error) => self.error_at(at, key, error),
@@ -268,6 +266,11 @@ pub(super) fn string<T>(
     // Retry with look-alike characters replaced. If that fails too, report the first error, which
     // quotes the value as the operator wrote it.
     read(given).or_else(|error| read(&plain_value(given)).map_err(|_| error))
+}
+
+/// Splits a string that stands for a list at its commas.
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.trim_end_matches(',').split(',').map(str::trim)
 }
 
 /// Reads an integer in decimal, hexadecimal, octal or binary notation. It may be quoted.
