@@ -292,7 +292,9 @@ impl Worker {
             }
         }
 
-        if let Ok(gossip) = self.packets.finish(Device::pending_gossip).await {
+        let last_state = |device: &Device, now| (device.endpoints(), device.pending_gossip(now));
+        if let Ok((endpoints, gossip)) = self.packets.finish(last_state).await {
+            self.underlay.remember_endpoints(&endpoints);
             self.handover.save(&gossip);
         }
         Ok(())

@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::sleep;
 
 use hushwire::tunnel::PrivateKey;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
@@ -479,4 +481,46 @@ fn reload_prints_the_warnings_of_check_and_succeeds() {
     assert_eq!((reloaded.status.code(), &reloaded.stdout[..]), (Some(0), &b"hush0 reloaded\n"[..]));
     let said = tunnel.said("doctor");
     assert!(said.contains("since its last start or reload"), "{said}");
+}
+
+/// A new worker that tries the old address leaves a gap, until the peer begins a handshake.
+#[test]
+fn next_worker_knows_where_a_peer_behind_nat_has_roamed() {
+    let lab = Lab::new(2);
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    identities[1].endpoint = None;
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    lab.machine(2).wait_for_echo("10.99.0.1");
+    let endpoint = || tunnels[0].try_status()?.peers.pop()?.endpoint.map(|it| it.ip().to_string());
+    let roam = |address: &str| {
+        let change = format!("ip -4 address flush eth0 && ip address add {address}/24 dev eth0");
+        lab.machine(2).run("sh", &["-c", &change]);
+        wait_for("the new endpoint", seconds(10), || endpoint().filter(|it| it == address));
+        // From here on, only the old worker can tell where the peer is.
+        tunnels[1].signal_both(Signal::SIGSTOP);
+    };
+
+    roam("192.0.2.22");
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+    assert_eq!(wait_for("an endpoint", seconds(10), endpoint).0, "192.0.2.22");
+    tunnels[1].signal_both(Signal::SIGCONT);
+    lab.machine(1).wait_for_echo("10.99.0.2");
+
+    // A worker that is killed cannot hand anything over, so it keeps the cache up to date.
+    roam("192.0.2.23");
+    let (parent, worker) = (tunnels[0].processes()[0], tunnels[0].worker());
+    let descriptors = fs::read_dir(format!("/proc/{parent}/fd")).unwrap().flatten();
+    let is_cache = |path: &_| {
+        fs::read_link(path).is_ok_and(|to| to.to_string_lossy().starts_with("/memfd:endpoints"))
+    };
+    let cache = descriptors.map(|entry| entry.path()).find(is_cache).expect("the cache");
+    wait_for("the cached endpoint", seconds(10), || {
+        String::from_utf8_lossy(&fs::read(&cache).ok()?).find("192.0.2.23")
+    });
+    kill(Pid::from_raw(worker as i32), Signal::SIGKILL).expect("the worker runs");
+    wait_for("a new worker", seconds(10), || {
+        tunnels[0].try_status().filter(|status| status.worker_pid != worker)
+    });
+    assert_eq!(wait_for("an endpoint", seconds(10), endpoint).0, "192.0.2.23");
+    tunnels[1].signal_both(Signal::SIGCONT);
 }

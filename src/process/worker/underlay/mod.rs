@@ -19,6 +19,7 @@ use tracing::{debug, info};
 
 use crate::config::model::Config;
 use crate::config::{Mtu, Protocol};
+use crate::net::datagram::Endpoint;
 use crate::overlay::foreign;
 use crate::packets::{Ended, Handle};
 use crate::process::channel::{FromWorker, HostNameIndex, Link};
@@ -38,6 +39,8 @@ pub(super) struct Underlay {
     dns: Dns,
     tcp: TcpTransport,
     endpoint_cache: EndpointCache,
+    /// The endpoints that this worker has put into the cache, so that it writes only changes.
+    cached_endpoints: Vec<(PublicKey, SocketAddr)>,
     uplinks: Uplinks,
     /// The sockets with the configured port.
     udp: Arc<Udp>,
@@ -77,6 +80,7 @@ impl Underlay {
             dns,
             tcp,
             endpoint_cache,
+            cached_endpoints: Vec::new(),
             uplinks: Uplinks::new(config.interface.fwmark),
             source_port: may_rotate.then(|| SourcePort::new(udp.clone(), Clock::now())),
             udp,
@@ -92,8 +96,8 @@ impl Underlay {
         self.port
     }
 
-    /// Re-resolves the host names of failing endpoints, and detects routes that have moved to
-    /// another uplink.
+    /// Re-resolves the host names of failing endpoints, remembers where peers have roamed, and
+    /// detects routes that have moved to another uplink.
     ///
     /// `down` are the peers that are down, and `have_routes_changed` is true after a change of the
     /// machine's interfaces or routes.
@@ -124,6 +128,7 @@ impl Underlay {
         };
         let (endpoints, failing) = self.packets.with(update).await?;
 
+        self.remember_endpoints(&endpoints);
         self.dns.refresh(&failing, down);
         for peer in self.uplinks.moved_peers(endpoints, have_routes_changed) {
             let label = config.peer_label(&peer);
@@ -166,9 +171,21 @@ impl Underlay {
         Ok(self.port)
     }
 
-    /// Stores the endpoint of a new session for the next worker.
-    pub(super) fn remember_endpoint(&self, peer: PublicKey, endpoint: SocketAddr) {
-        self.endpoint_cache.write(peer, endpoint);
+    /// Stores the endpoints at which the peers were heard, for the next worker.
+    pub(super) fn remember_endpoints(&mut self, endpoints: &[(PublicKey, Endpoint)]) {
+        // An endpoint gets its source address from a datagram of the peer.
+        for (peer, endpoint) in endpoints.iter().filter(|(_, endpoint)| endpoint.source.is_some()) {
+            self.remember_endpoint(*peer, endpoint.address);
+        }
+    }
+
+    /// Stores a peer's endpoint for the next worker.
+    pub(super) fn remember_endpoint(&mut self, peer: PublicKey, endpoint: SocketAddr) {
+        if !self.cached_endpoints.contains(&(peer, endpoint)) {
+            self.cached_endpoints.retain(|(key, _)| *key != peer);
+            self.cached_endpoints.push((peer, endpoint));
+            self.endpoint_cache.write(peer, endpoint);
+        }
     }
 
     /// Stops resolving the host names of a peer, and connecting to it by TCP.
