@@ -11,10 +11,12 @@ use std::time::{Duration, SystemTime};
 use hushwire::tunnel::{DropReason, Gossip};
 use mock_instant::MockClock;
 
-use crate::wire::{Delivery, PORT, STREAM, Station, TCP_PORT, Wire, gossip, kind, udp};
+use crate::wire::{Delivery, GOSSIP, PORT, STREAM, Station, TCP_PORT, Wire, gossip, kind, udp};
 
 /// Number of datagrams that the log keeps.
 const LOG_LINES: usize = 50_000;
+/// A port whose packets are not gossip.
+const OTHER_PORT: u16 = 53;
 
 pub const fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
@@ -127,8 +129,17 @@ impl Flow {
     }
 }
 
-/// A datagram on the path: time of arrival, number, true if A sent it, destination, bytes.
-type Flying = (Duration, u64, bool, SocketAddr, Vec<u8>);
+/// A datagram on the path. The order of the fields is the order of arrival.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Flying {
+    arrives: Duration,
+    number: u64,
+    from_a: bool,
+    /// The sender's UDP address at the time of sending.
+    source: SocketAddr,
+    to: SocketAddr,
+    datagram: Vec<u8>,
+}
 
 type Fate = Box<dyn FnMut(bool, &[u8]) -> Delivery>;
 
@@ -142,8 +153,14 @@ pub struct Net {
     pub log: VecDeque<Line>,
     /// Number of datagrams by sender (true for A) and kind.
     pub counts: BTreeMap<(bool, &'static str), u64>,
-    /// Packets from A to B, then from B to A.
+    /// Gossip from A to B, then from B to A.
     pub flows: [Flow; 2],
+    /// The same for packets to a port other than the gossip port.
+    pub other_flows: [Flow; 2],
+    /// When A and B last sent transport data that the path did not lose, to the right address.
+    pub last_sent: [Duration; 2],
+    /// When A and B last received something on the TCP connection.
+    pub last_heard_by_tcp: [Duration; 2],
     /// Time of the next packet of A and of B, and the interval.
     send_at: [Option<(Duration, Duration)>; 2],
     /// Gossip settings of both devices. `None` for bare devices.
@@ -190,6 +207,9 @@ impl Net {
             log: VecDeque::new(),
             counts: BTreeMap::new(),
             flows: Default::default(),
+            other_flows: Default::default(),
+            last_sent: Default::default(),
+            last_heard_by_tcp: Default::default(),
             send_at: [None; 2],
             gossip,
             now: Duration::ZERO,
@@ -230,8 +250,9 @@ impl Net {
         self.carry();
     }
 
-    /// Closes the TCP connection at both ends.
+    /// Closes the TCP connection at both ends. What it still carries is lost.
     pub fn close_stream(&mut self) {
+        self.flight.retain(|Reverse(flying)| flying.to.port() != TCP_PORT);
         self.wire.a.device.close_stream(STREAM);
         self.wire.b.device.close_stream(STREAM);
     }
@@ -240,6 +261,12 @@ impl Net {
     ///
     /// Its wall clock was set back by `set_back`.
     pub fn restart(&mut self, a: bool, set_back: Duration) {
+        self.restart_without_endpoint(a, set_back);
+        self.connect(a);
+    }
+
+    /// Like [`Self::restart`], but the new device does not know where its peer is.
+    pub fn restart_without_endpoint(&mut self, a: bool, set_back: Duration) {
         // boringtun stamps initiations with the wall clock, plus the time since its mock clock
         // started. The wall clock does not advance here, so a device made now would send older
         // stamps, which count as replays. Make it at time zero.
@@ -249,7 +276,15 @@ impl Net {
         new.restart(seed, now, gossip);
         new.add_peer(now, other, false);
         MockClock::set_time(self.now);
-        self.connect(a);
+    }
+
+    /// Sets the endpoints of one device's peer, which starts a handshake if there is no session.
+    pub fn set_endpoints(&mut self, a: bool, endpoints: Vec<SocketAddr>) {
+        let now = self.wire.now;
+        let (from, to) = self.pair(a);
+        from.device.set_endpoints(now, &to.public_key(), endpoints);
+        from.collect();
+        self.carry();
     }
 
     /// Sets the wall clock of a device right, which was set back by `behind`.
@@ -288,19 +323,34 @@ impl Net {
         self.send_at = [true, false].map(|side| (a == Some(side)).then_some((self.now, interval)));
     }
 
-    /// Sends one packet of 200 bytes, and returns its number.
+    /// Sends one gossip packet of 200 bytes, and returns its number in `flows`.
     pub fn send(&mut self, a: bool) -> u64 {
-        let flow = &mut self.flows[usize::from(!a)];
+        self.send_to(a, GOSSIP)
+    }
+
+    /// Sends one packet that is not gossip, and returns its number in `other_flows`.
+    pub fn send_other(&mut self, a: bool) -> u64 {
+        self.send_to(a, OTHER_PORT)
+    }
+
+    fn send_to(&mut self, a: bool, port: u16) -> u64 {
+        let flow = self.flow(a, port);
         let (number, mut payload) = (flow.sent, [0; 172]);
         payload[..8].copy_from_slice(&number.to_le_bytes());
         flow.sent += 1;
         flow.seen.push(false);
         let now = self.wire.now;
         let (from, to) = self.pair(a);
-        let packet = udp(&from.overlay, &to.overlay, &payload);
+        let mut packet = udp(&from.overlay, &to.overlay, &payload);
+        packet[22..24].copy_from_slice(&port.to_be_bytes());
         from.send(now, &packet);
         self.carry();
         number
+    }
+
+    fn flow(&mut self, from_a: bool, port: u16) -> &mut Flow {
+        let flows = if port == GOSSIP { &mut self.flows } else { &mut self.other_flows };
+        &mut flows[usize::from(!from_a)]
     }
 
     /// Advances the time.
@@ -333,7 +383,7 @@ impl Net {
             station.device.next_timeout().map(|at| at.saturating_duration_since(self.start))
         };
         let next = [
-            self.flight.peek().map(|Reverse(first)| first.0),
+            self.flight.peek().map(|Reverse(first)| first.arrives),
             timeout(&self.wire.a),
             timeout(&self.wire.b),
             self.send_at[0].map(|(at, _)| at),
@@ -343,14 +393,16 @@ impl Net {
             return false;
         };
         self.advance(next.max(self.now));
-        while self.flight.peek().is_some_and(|Reverse(first)| first.0 <= self.now) {
-            let Some(Reverse((_, _, from_a, to, datagram))) = self.flight.pop() else { break };
+        while self.flight.peek().is_some_and(|Reverse(first)| first.arrives <= self.now) {
+            let Some(Reverse(flying)) = self.flight.pop() else { break };
+            let Flying { from_a, source, to, datagram, .. } = flying;
             let now = self.wire.now;
             let (from, target) = self.pair(from_a);
             if to == target.address {
-                target.receive(now, from.address, &datagram);
+                target.receive(now, source, &datagram);
             } else if to == target.by_tcp().address {
                 target.receive_from(now, from.by_tcp(), &datagram);
+                self.last_heard_by_tcp[usize::from(from_a)] = self.now;
             }
             self.carry();
         }
@@ -382,7 +434,8 @@ impl Net {
             let received = std::mem::take(&mut self.pair(a).0.received);
             for packet in received {
                 let number = packet[28..36].try_into().expect("eight bytes");
-                self.flows[usize::from(a)].arrived(self.now, u64::from_le_bytes(number));
+                let (now, port) = (self.now, u16::from_be_bytes([packet[22], packet[23]]));
+                self.flow(!a, port).arrived(now, u64::from_le_bytes(number));
             }
         }
     }
@@ -393,9 +446,9 @@ impl Net {
                 return;
             }
             // Nothing is overtaken.
-            (self.by_tcp, self.order) = (self.by_tcp + 1, self.order + 1);
+            self.by_tcp += 1;
             let at = self.now + Duration::from_millis(self.path.delay.1);
-            return self.flight.push(Reverse((at, self.order, from_a, to, datagram)));
+            return self.launch(at, from_a, to, datagram);
         }
         let kind = kind(&datagram);
         *self.counts.entry((from_a, kind)).or_default() += 1;
@@ -414,14 +467,26 @@ impl Net {
             }
             let at = self.now + delay;
             arrives.push(at);
-            self.order += 1;
-            self.flight.push(Reverse((at, self.order, from_a, to, datagram.clone())));
+            self.launch(at, from_a, to, datagram.clone());
         }
         if self.log.len() == LOG_LINES {
             self.log.pop_front();
         }
         let len = datagram.len();
         self.log.push_back(Line { at: self.now, from_a, kind, len, arrives });
+    }
+
+    /// Puts a datagram on the path.
+    fn launch(&mut self, arrives: Duration, from_a: bool, to: SocketAddr, datagram: Vec<u8>) {
+        let (from, target) = self.pair(from_a);
+        let source = from.address;
+        let is_addressed = [target.address, target.by_tcp().address].contains(&to);
+        if is_addressed && matches!(kind(&datagram), "data" | "keepalive") {
+            self.last_sent[usize::from(!from_a)] = self.now;
+        }
+        self.order += 1;
+        let number = self.order;
+        self.flight.push(Reverse(Flying { arrives, number, from_a, source, to, datagram }));
     }
 
     /// Loses each initiation and response from now on.
