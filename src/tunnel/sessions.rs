@@ -457,6 +457,8 @@ impl Sessions {
         if self.current.is_some_and(|session| session.index as usize % SESSIONS == next_slot) {
             self.tunn.format_handshake_initiation(&mut [0; INITIATION_LEN], true);
             self.last_index = next;
+            // If the caller creates no further message, `Tunn` waits for a response to this one.
+            self.awaited_index = Some(next);
             self.shift_initiations(None);
         }
     }

@@ -186,3 +186,24 @@ fn session_in_use_outlives_lost_handshakes() {
         }
     }
 }
+
+/// Every eighth handshake skips the slot of the current session. If the peer's initiation is then
+/// rejected, boringtun waits for a response to a message that was never sent.
+#[test]
+fn rekey_after_an_outage_in_one_direction_loses_no_packet() {
+    for outage in (15..25).chain(115..125) {
+        let mut net = Net::gossiping(outage, Path::GOOD);
+        net.connect(true);
+        net.run(seconds(5));
+        net.fate = Box::new(|from_a, _| if from_a { Delivery::Lose } else { Delivery::Deliver });
+        net.run(seconds(outage));
+        net.fate = Box::new(|_, _| Delivery::Deliver);
+        net.run(seconds(110));
+
+        let (drops, before) = (net.drops(), initiations(&net));
+        net.send_every(millis(10));
+        net.run(seconds(25));
+        assert_eq!(net.drops(), drops, "after {outage} s: {}", net.report());
+        assert!(initiations(&net) > before, "after {outage} s: {}", net.report());
+    }
+}
