@@ -222,13 +222,16 @@ impl Peer {
     fn seal(&mut self, cx: &mut Context<'_>, packet: &[u8]) -> bool {
         let purpose = Purpose::Data { is_overdue: self.timers.is_overdue(cx.now) };
         let Some(to) = self.path.select(cx.now, purpose) else { return false };
-        self.seal_to(cx, to, packet)
-    }
-
-    fn seal_to(&mut self, cx: &mut Context<'_>, to: Endpoint, packet: &[u8]) -> bool {
         let Some(len) = self.encrypt(cx, packet) else { return false };
         self.queue(cx, to, Ecn::of(packet), len);
         true
+    }
+
+    /// Sends a keepalive on a path that is not in use. The regular keepalive stays due.
+    fn probe_path(&mut self, cx: &mut Context<'_>, to: Endpoint) {
+        if let Some(len) = self.encrypt(cx, &[]) {
+            self.queue_untimed(cx, to, Ecn::NotCapable, len);
+        }
     }
 
     /// Writes a sealed packet to the buffer for the next datagram. Returns its length.
@@ -242,6 +245,18 @@ impl Peer {
     fn queue(&mut self, cx: &mut Context<'_>, to: Endpoint, ecn: Ecn, len: usize) {
         self.queue_untimed(cx, to, ecn, len);
         self.timers.sent(cx.now, self.has_session(cx.now));
+    }
+
+    /// Queues the handshake initiation or response that was just written to the outbox.
+    ///
+    /// With gossip, the keepalive of a session stays due: the peer does not take these messages as
+    /// a sign that its path works, and they may go to another endpoint.
+    fn queue_handshake(&mut self, cx: &mut Context<'_>, to: Endpoint, len: usize) {
+        if cx.has_gossip && self.has_session(cx.now) {
+            self.queue_untimed(cx, to, Ecn::NotCapable, len);
+        } else {
+            self.queue(cx, to, Ecn::NotCapable, len);
+        }
     }
 
     /// Queues the message that was just written to the outbox, without updating any timer.
@@ -309,6 +324,11 @@ impl Peer {
                 self.resets.set_round_trip(cx.now - at);
             }
             self.session_established(cx);
+            if cx.has_gossip && from.stream.is_none() {
+                // A machine with a copy of the peer's key may divert our next keepalives. The peer
+                // would then take us for passive, and stop collecting evidence of that copy.
+                self.timers.ack_wanted(cx.now);
+            }
         }
         if !is_older {
             self.copy_detector.newest_session_used();
@@ -508,7 +528,7 @@ impl Peer {
         // the connection.
         let retransmit = to.stream.is_none() && self.timers.is_handshake_slow(cx.now);
         if let Some(len) = sessions.initiate(cx.now, out, retransmit) {
-            self.queue(cx, to, Ecn::NotCapable, len);
+            self.queue_handshake(cx, to, len);
             debug!(peer = %self.keys.key(), to = %to.address, "handshake initiation sent");
         }
     }
@@ -600,14 +620,14 @@ impl Peer {
         // Do not roam until data arrives: just after our start, an attacker can replay an old
         // initiation.
         self.message_received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
-        self.queue(cx, from, Ecn::NotCapable, len);
+        self.queue_handshake(cx, from, len);
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
         self.timers.response_sent(cx.now);
         if has_missed_us {
             // Send a keepalive to the peer's other endpoints. If one arrives, the peer replies on
             // that path, and we roam to it.
             for endpoint in self.path.rotation().skip(1).collect::<Vec<_>>() {
-                self.seal_to(cx, endpoint, &[]);
+                self.probe_path(cx, endpoint);
             }
         }
         Ok(())
@@ -625,7 +645,7 @@ impl Peer {
         if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
         {
             self.keys.set_last_initiation(cx.now, initiation);
-            self.queue(cx, from, Ecn::NotCapable, len);
+            self.queue_handshake(cx, from, len);
         }
     }
 
@@ -775,10 +795,8 @@ impl Peer {
         self.unconnected_since = cx.now;
         cx.datagrams.reserve(1).fill(self.path.receives_udp(cx.now).into());
         self.queue_untimed(cx, connection, Ecn::NotCapable, 1);
-        if let Some(to) = self.path.select(cx.now, Purpose::UdpProbe)
-            && let Some(len) = self.encrypt(cx, &[])
-        {
-            self.queue_untimed(cx, to, Ecn::NotCapable, len);
+        if let Some(to) = self.path.select(cx.now, Purpose::UdpProbe) {
+            self.probe_path(cx, to);
         }
         self.timers.report_sent(cx.now);
         self.check_transport(cx);

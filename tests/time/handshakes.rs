@@ -5,7 +5,7 @@ use std::cell::Cell;
 use hushwire::tunnel::{DropReason, SessionState};
 
 use crate::net::{Net, Path, millis, seconds, seed};
-use crate::wire::{Delivery, kind};
+use crate::wire::{Delivery, PORT, kind};
 
 /// Loses the first datagram of this kind from one device.
 fn lose_first(net: &mut Net, a: bool, what: &'static str) {
@@ -205,5 +205,24 @@ fn rekey_after_an_outage_in_one_direction_loses_no_packet() {
         net.run(seconds(25));
         assert_eq!(net.drops(), drops, "after {outage} s: {}", net.report());
         assert!(initiations(&net) > before, "after {outage} s: {}", net.report());
+    }
+}
+
+#[test]
+fn trial_of_a_dead_endpoint_delays_no_keepalive_of_either_end() {
+    for seed in 0..20 {
+        let mut net = Net::gossiping(seed, Path::GOOD);
+        net.connect(true);
+        net.run(seconds(5) + millis(50 * seed));
+        let before = net.count(true, "initiation");
+        net.set_endpoints(true, vec![([192, 0, 2, 99], PORT).into(), net.wire.b.address]);
+        net.run(seconds(10));
+
+        assert!(net.count(true, "initiation") > before, "seed {seed}: {}", net.report());
+        for a in [true, false] {
+            let times = net.times(a, "keepalive");
+            let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+            assert!(longest <= Some(seconds(1)), "seed {seed}: {}", net.report());
+        }
     }
 }
