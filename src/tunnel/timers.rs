@@ -40,7 +40,7 @@ const SECOND_RETRY: Duration = Duration::from_secs(2);
 /// Interval of retries to a peer with a persistent keepalive. It is short, so that we notice
 /// quickly when the peer recovers.
 const KEEPALIVE_RETRY: Duration = Duration::from_secs(1);
-/// Delay before the next of several addresses is tried (RFC 8305 section 8).
+/// The shortest delay before the next of several addresses is tried (RFC 8305 section 8).
 const NEXT_ENDPOINT_DELAY: Duration = Duration::from_millis(250);
 /// How long we wait for the response when we test another endpoint.
 ///
@@ -191,8 +191,8 @@ pub(super) struct Timers {
     unanswered_initiations: u32,
     /// When the first of the unanswered initiations was sent.
     unanswered_since: Instant,
-    /// True if the last handshake took longer than [`SLOW_ROUND_TRIP`].
-    responds_slowly: bool,
+    /// How long the last handshake took; zero before the first one.
+    round_trip: Duration,
     /// Until this time, the kernel chooses our source address. Normally, we reply from the address
     /// to which the peer has sent.
     source_changes_until: Option<Instant>,
@@ -211,7 +211,7 @@ impl Timers {
             handshake_wanted_until: None,
             unanswered_initiations: 0,
             unanswered_since: now,
-            responds_slowly: false,
+            round_trip: Duration::ZERO,
             source_changes_until: None,
         };
         if has_gossip {
@@ -294,8 +294,8 @@ impl Timers {
     ) {
         let tried = self.attempts as usize + 1;
         let delay = if !tried.is_multiple_of(endpoint_count.max(1)) {
-            NEXT_ENDPOINT_DELAY
-        } else if self.responds_slowly && !self.is_silent(now) {
+            self.next_endpoint_delay()
+        } else if self.responds_slowly() && !self.is_silent(now) {
             // The current session still works, so we can wait for a slow response before we retry.
             REKEY_TIMEOUT
         } else {
@@ -313,6 +313,19 @@ impl Timers {
             self.unanswered_since = now;
         }
         self.unanswered_initiations = self.unanswered_initiations.saturating_add(1);
+    }
+
+    /// Returns how long an initiation may be unanswered before the next address is tried.
+    ///
+    /// On a long path, wait for the response. If each handshake were overtaken by a new initiation
+    /// to a dead address, boringtun would count it as failed, and discard every session after 90 s.
+    /// A slow peer gets the same initiation at all its addresses, so nothing is overtaken.
+    fn next_endpoint_delay(&self) -> Duration {
+        if self.responds_slowly() {
+            NEXT_ENDPOINT_DELAY
+        } else {
+            NEXT_ENDPOINT_DELAY.max(self.round_trip * 3 / 2)
+        }
     }
 
     /// Handles a datagram that was not sent. In a handshake, the next address is tried at once, if
@@ -339,8 +352,7 @@ impl Timers {
     /// Handles a handshake response. `round_trip` is the time since its initiation, if that is
     /// known.
     pub(super) fn response_received(&mut self, now: Instant, round_trip: Option<Duration>) {
-        self.responds_slowly =
-            round_trip.map_or(self.responds_slowly, |time| time > SLOW_ROUND_TRIP);
+        self.round_trip = round_trip.unwrap_or(self.round_trip);
         self.last_heard = Some(now);
         self.responses_without_data = self.responses_without_data.saturating_add(1);
     }
@@ -348,7 +360,7 @@ impl Timers {
     /// Handles the peer's first use of a session. `responded_at` is when we sent the handshake
     /// response.
     pub(super) fn session_confirmed(&mut self, now: Instant, responded_at: Option<Instant>) {
-        self.responds_slowly = responded_at.is_some_and(|at| now > at + SLOW_ROUND_TRIP);
+        self.round_trip = responded_at.map_or(Duration::ZERO, |at| now - at);
     }
 
     /// Handles a session that is ready for packets.
@@ -550,6 +562,10 @@ impl Timers {
         self.responses_without_data >= PASSIVE_THRESHOLD
     }
 
+    fn responds_slowly(&self) -> bool {
+        self.round_trip > SLOW_ROUND_TRIP
+    }
+
     /// Returns true if the last handshake was slow, or our initiations have been unanswered for
     /// 5 s.
     ///
@@ -558,7 +574,7 @@ impl Timers {
     /// lost response then costs [`REKEY_TIMEOUT`] instead of [`FIRST_RETRY`].
     pub(super) fn is_handshake_slow(&self, now: Instant) -> bool {
         let is_unanswered = self.unanswered_initiations > 0;
-        self.responds_slowly || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
+        self.responds_slowly() || (is_unanswered && now >= self.unanswered_since + REKEY_TIMEOUT)
     }
 
     /// Returns true if an initiation exceeds the rate limit. `last` is when we answered the

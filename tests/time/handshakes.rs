@@ -226,3 +226,18 @@ fn trial_of_a_dead_endpoint_delays_no_keepalive_of_either_end() {
         }
     }
 }
+
+/// The initiation to the next endpoint must not overtake the response from the first.
+#[test]
+fn dead_endpoints_cause_no_further_handshakes_on_a_long_path() {
+    for (delay, dead) in [(150, 1), (400, 1), (400, 2)] {
+        let mut net = Net::gossiping(1, Path { delay: (delay, delay), ..Path::GOOD });
+        let dead = (0..dead).map(|host| ([203, 0, 113, host], PORT).into());
+        net.set_endpoints(true, std::iter::once(net.wire.b.address).chain(dead).collect());
+        net.run(seconds(20));
+
+        let before = initiations(&net);
+        net.run(seconds(240));
+        assert_eq!(initiations(&net) - before, 2, "{delay} ms: {}", net.report());
+    }
+}
