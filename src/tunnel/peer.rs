@@ -606,7 +606,8 @@ impl Peer {
         if last.is_some_and(|last| Timers::is_initiation_too_soon(cx.now, last)) {
             return Err(DropReason::UnderLoad);
         }
-        let len = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))?;
+        let mut response = [0; INITIATION_LEN];
+        let len = sessions.respond(cx.now, initiation, &mut response)?;
         self.keys.set_last_initiation(cx.now, initiation);
         // An initiation long before the rekey is due, or a second one after our response, suggests
         // that our datagrams have not reached the peer.
@@ -620,7 +621,7 @@ impl Peer {
         // Do not roam until data arrives: just after our start, an attacker can replay an old
         // initiation.
         self.message_received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
-        self.queue_handshake(cx, from, len);
+        self.send_response(cx, from, response.get(..len).unwrap_or_default());
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
         self.timers.response_sent(cx.now);
         if has_missed_us {
@@ -642,10 +643,22 @@ impl Peer {
         initiation: &[u8],
     ) {
         let Some(sessions) = self.keys.sessions_mut() else { return };
-        if let Ok(len) = sessions.respond(cx.now, initiation, cx.datagrams.reserve(INITIATION_LEN))
-        {
+        let mut response = [0; INITIATION_LEN];
+        if let Ok(len) = sessions.respond(cx.now, initiation, &mut response) {
             self.keys.set_last_initiation(cx.now, initiation);
-            self.queue_handshake(cx, from, len);
+            self.send_response(cx, from, response.get(..len).unwrap_or_default());
+        }
+    }
+
+    /// Sends a handshake response to the source of its initiation.
+    ///
+    /// UDP may be blocked only in our direction, so a TCP connection that is in use gets a copy.
+    fn send_response(&mut self, cx: &mut Context<'_>, to: Endpoint, response: &[u8]) {
+        let connection =
+            self.path.connection().filter(|_| to.stream.is_none() && self.path.uses_tcp(cx.now));
+        for to in std::iter::once(to).chain(connection) {
+            cx.datagrams.reserve(response.len()).copy_from_slice(response);
+            self.queue_handshake(cx, to, response.len());
         }
     }
 

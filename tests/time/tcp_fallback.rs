@@ -70,6 +70,23 @@ fn udp_dies_for_a_minute_and_no_member_is_lost() {
 }
 
 #[test]
+fn rekey_takes_one_initiation_while_udp_is_blocked_for_the_responder() {
+    let mut net = Net::gossiping(2, Path::GOOD);
+    net.connect(true);
+    net.run(seconds(1));
+    net.open_stream(true);
+    net.run(seconds(5));
+    lose(&mut net, false, true);
+    net.run(seconds(100));
+
+    let last_handshake = |net: &Net| net.wire.a.peer(net.wire.now, &net.wire.b).last_handshake;
+    let (before, initiations) = (last_handshake(&net), net.count(true, "initiation"));
+    net.run_until(seconds(130), |net| net.count(true, "initiation") > initiations).unwrap();
+    net.run(millis(100));
+    assert_ne!(last_handshake(&net), before, "{}", net.report());
+}
+
+#[test]
 fn connection_that_ends_leaves_udp_in_use() {
     let mut net = Net::gossiping(3, Path::GOOD);
     net.connect(true);
