@@ -497,12 +497,19 @@ impl PathSelector {
     fn active_connection(&self, now: Instant) -> Option<Endpoint> {
         let connection = self.tcp.connection?;
         let uses_udp = match self.tcp.report {
-            Some(true) => true,
+            Some(true) => self.is_tcp_stalled(now) || !self.is_endpoint_unknown(now),
             Some(false) if !self.is_tcp_stalled(now) => false,
             // Without a current report, assume that UDP works in both directions or in neither.
             _ => self.receives_udp(now),
         };
         (!uses_udp).then_some(connection)
+    }
+
+    /// Returns true if our UDP probes go to several endpoints, and no reply shows which one works.
+    ///
+    /// The peer's report then says only that some of the probes arrive.
+    fn is_endpoint_unknown(&self, now: Instant) -> bool {
+        self.tcp.was_in_use && !self.receives_udp(now) && self.rotation_len() > 1
     }
 
     fn is_tcp_stalled(&self, now: Instant) -> bool {

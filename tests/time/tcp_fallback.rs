@@ -3,7 +3,7 @@
 use hushwire::tunnel::{Health, Tcp, Trouble};
 
 use crate::net::{Net, Path, millis, seconds};
-use crate::wire::Delivery;
+use crate::wire::{Delivery, PORT};
 
 /// The time in which memberlist marks a member as failed.
 const FAILURE_TIMEOUT: std::time::Duration = seconds(4);
@@ -84,6 +84,29 @@ fn rekey_takes_one_initiation_while_udp_is_blocked_for_the_responder() {
     net.run_until(seconds(130), |net| net.count(true, "initiation") > initiations).unwrap();
     net.run(millis(100));
     assert_ne!(last_handshake(&net), before, "{}", net.report());
+}
+
+/// B's reports say that A's probes arrive, but not at which endpoint.
+#[test]
+fn tcp_stays_in_use_while_no_reply_shows_which_udp_endpoint_works() {
+    let mut net = Net::gossiping(2, Path::GOOD);
+    lose(&mut net, false, true);
+    net.set_endpoints(true, vec![([203, 0, 113, 1], PORT).into(), net.wire.b.address]);
+    net.run(millis(100));
+    net.open_stream(true);
+    net.run(seconds(5));
+    for _ in 0..300 {
+        let number = net.send_other(true);
+        net.run(millis(100));
+        assert!(net.other_flows[0].has_arrived(number), "{}", net.report());
+    }
+
+    lose(&mut net, false, false);
+    net.run(seconds(5));
+    let by_tcp = net.by_tcp;
+    net.send_every(millis(100));
+    net.run(seconds(10));
+    assert!(net.by_tcp - by_tcp <= 42, "{} datagrams still take TCP", net.by_tcp - by_tcp);
 }
 
 #[test]
