@@ -10,6 +10,7 @@ mod wire;
 
 mod copied_key;
 mod day;
+mod faults;
 mod gossip;
 mod handshakes;
 mod health;

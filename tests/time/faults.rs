@@ -1,0 +1,436 @@
+//! A simulation of two machines under random faults, which asserts what config/protocol promises.
+//!
+//! A seed picks the setup and a sequence of faults. Both machines send packets throughout.
+//!
+//! - At all times, only resent gossip arrives twice.
+//! - From [`RECOVERY`] after a fault until the next one, each new packet arrives without a wait,
+//!   both ends report health, and each end sends at least every [`MAX_PAUSE`]. After the last
+//!   fault, that is checked through two rekeys.
+//!
+//! tests/README.md says how to play new seeds, and how to repeat one.
+
+use std::collections::VecDeque;
+use std::fmt::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use hushwire::tunnel::Health;
+
+use crate::net::{Net, Path, millis, seconds, seed};
+use crate::wire::{Delivery, kind};
+
+/// The time after a fault from which the tunnel must work.
+const RECOVERY: Duration = seconds(10);
+/// The silence after which the peer takes a path for dead.
+const MAX_PAUSE: Duration = millis(1250);
+/// The age of a session at which it is replaced.
+const REKEY_AFTER: Duration = seconds(120);
+
+/// Delays of one direction, in milliseconds. A datagram takes up to a quarter more.
+const DELAYS: [u64; 5] = [1, 20, 70, 150, 400];
+/// The longest times between two packets, in milliseconds. With the last one, a tunnel is mostly
+/// idle.
+const PACKET_INTERVALS: [u64; 3] = [200, 2000, 20_000];
+/// Times between two changes, in milliseconds: the protocol's timers, a blip, and a short outage.
+const DURATIONS: [u64; 7] = [500, 2000, 5000, 20_000, 90_000, 120_000, 180_000];
+
+/// A TCP connection closes after this silence, or after twice as much before it is authenticated.
+const TCP_SILENCE: Duration = millis(1500);
+/// The longest delay before the worker dials a connection that it needs.
+const REDIAL_DELAY: Duration = seconds(2);
+/// How often the simulation plays the worker's part for the TCP connection.
+const TICK: Duration = millis(100);
+
+#[test]
+fn tunnel_keeps_its_promises_under_random_faults() {
+    let first = seed("faults", 0);
+    (first..first + 250).for_each(play);
+}
+
+#[test]
+#[ignore = "runs until a seed fails, or until Ctrl-C"]
+fn new_seeds() {
+    let first = seed("faults", fastrand::u64(..1 << 48));
+    for seed in first.. {
+        play(seed);
+        if (seed + 1 - first).is_multiple_of(1000) {
+            println!("{} seeds have passed", seed + 1 - first);
+        }
+    }
+}
+
+fn play(seed: u64) {
+    let mut simulation = Simulation::new(seed);
+    if let Err(broken) = simulation.play() {
+        let Simulation { net, story, .. } = simulation;
+        let now = net.now().as_secs_f64();
+        panic!("{}\n\nHUSHWIRE_SEED={seed}: {story}\n{now:9.3} s  BROKEN: {broken}", net.report());
+    }
+}
+
+/// One of the two machines. B keeps its address, and A can always reach it there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    A,
+    B,
+}
+
+const ENDS: [End; 2] = [End::A, End::B];
+
+impl End {
+    fn is_a(self) -> bool {
+        self == Self::A
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    FromA,
+    FromB,
+    Both,
+}
+
+impl Direction {
+    fn includes(self, from_a: bool) -> bool {
+        self != if from_a { Self::FromB } else { Self::FromA }
+    }
+}
+
+/// The state of the network between the machines.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Link {
+    Healthy,
+    /// Nothing passes, by UDP or TCP.
+    Cut(Direction),
+    UdpBlocked(Direction),
+    /// This share of the UDP datagrams is lost.
+    Lossy(f64),
+    /// UDP datagrams overtake each other, and some arrive twice.
+    Reordering,
+    /// The UDP datagrams of one kind are lost.
+    Losing(&'static str, Direction),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    /// The link has this state until the next such change.
+    Link(Link),
+    Restart(End),
+    /// A sends from another address and port, and is no longer reachable at its old ones.
+    NewSourceAddress,
+    /// From now on, this end's first endpoint for its peer leads nowhere.
+    DeadFirstEndpoint(End),
+}
+
+/// A packet that must have arrived by its deadline.
+struct Expected {
+    deadline: Duration,
+    from: End,
+    is_gossip: bool,
+    number: u64,
+}
+
+/// The description of a broken promise.
+type Broken = String;
+
+struct Simulation {
+    net: Net,
+    /// Picks the setup and the faults. The path has its own generator, so that a seed tells the
+    /// same story after a change to the device.
+    rng: fastrand::Rng,
+    story: String,
+    /// The configured UDP endpoints of A's peer and of B's peer.
+    endpoints: [Vec<SocketAddr>; 2],
+    link: Link,
+    standby: Option<Standby>,
+    packet_interval: u64,
+    next_packet: Duration,
+    /// From this time on, the tunnel must work; `None` during a fault.
+    works_from: Option<Duration>,
+    expected: VecDeque<Expected>,
+    /// The gossip that the earlier processes of A and of B have resent.
+    resent_before_restart: [u64; 2],
+}
+
+impl Simulation {
+    fn new(seed: u64) -> Self {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let delay = pick(&mut rng, DELAYS);
+        let packet_interval = pick(&mut rng, PACKET_INTERVALS);
+        let is_behind_nat = rng.bool();
+        let has_standby = rng.bool();
+
+        let net = Net::gossiping(rng.u64(..), Path { delay: (delay, delay * 5 / 4), ..Path::GOOD });
+        let endpoint_of_a = if is_behind_nat { vec![] } else { vec![net.wire.a.address] };
+        Self {
+            story: format!(
+                "delay {delay} ms, A behind NAT: {is_behind_nat}, TCP standby: {has_standby}, \
+                 a packet within {packet_interval} ms"
+            ),
+            endpoints: [vec![net.wire.b.address], endpoint_of_a],
+            link: Link::Healthy,
+            standby: has_standby.then_some(Standby::Closed { dial_at: TICK }),
+            packet_interval,
+            next_packet: Duration::ZERO,
+            works_from: Some(RECOVERY),
+            expected: VecDeque::new(),
+            resent_before_restart: [0; 2],
+            net,
+            rng,
+        }
+    }
+
+    fn play(&mut self) -> Result<(), Broken> {
+        ENDS.into_iter().for_each(|end| self.configure(end));
+        for _ in 0..self.rng.usize(1..=8) {
+            let duration = self.pick_duration();
+            self.run(duration)?;
+            let change = self.pick_change();
+            self.apply(change);
+        }
+        let duration = self.pick_duration();
+        self.run(duration)?;
+        self.apply(Change::Link(Link::Healthy));
+
+        self.run(RECOVERY)?;
+        for _ in 0..2 {
+            let before = self.last_handshake();
+            // An idle initiator notices the age at its next keepalive, and may then try a dead
+            // endpoint first.
+            self.run(REKEY_AFTER + seconds(5))?;
+            if self.last_handshake() == before {
+                return Err("the session was not replaced".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns one of [`DURATIONS`], give or take half of it, but at most 5 s.
+    fn pick_duration(&mut self) -> Duration {
+        let duration = pick(&mut self.rng, DURATIONS);
+        let spread = (duration / 2).min(5000);
+        millis(self.rng.u64(duration - spread..=duration + spread))
+    }
+
+    fn pick_change(&mut self) -> Change {
+        let rng = &mut self.rng;
+        let end = pick(rng, ENDS);
+        let direction = pick(rng, [Direction::FromA, Direction::FromB, Direction::Both]);
+        let message = pick(rng, ["initiation", "response", "keepalive", "data"]);
+        match rng.u8(..12) {
+            0..2 => Change::Link(Link::Healthy),
+            2..5 => Change::Link(Link::Cut(direction)),
+            5 => Change::Link(Link::UdpBlocked(direction)),
+            6 => Change::Link(Link::Lossy(pick(rng, [0.3, 0.6, 0.9]))),
+            7 => Change::Link(Link::Reordering),
+            8 => Change::Link(Link::Losing(message, direction)),
+            9 => Change::Restart(end),
+            10 => Change::NewSourceAddress,
+            // B has no endpoints for a peer behind NAT.
+            _ if self.endpoints[end as usize].is_empty() => Change::DeadFirstEndpoint(End::A),
+            _ => Change::DeadFirstEndpoint(end),
+        }
+    }
+
+    fn apply(&mut self, change: Change) {
+        let now = self.net.now();
+        write!(self.story, "\n{:9.3} s  {change:?}", now.as_secs_f64()).unwrap();
+        match change {
+            Change::Link(link) if link == self.link => return,
+            Change::Link(link) => self.set_link(link),
+            Change::Restart(end) => {
+                self.resent_before_restart[end as usize] = self.resent(end);
+                self.close_standby();
+                self.net.restart_without_endpoint(end.is_a(), Duration::ZERO);
+                self.configure(end);
+            }
+            Change::NewSourceAddress => {
+                self.close_standby();
+                self.net.wire.a.address = ([198, 51, 100, 1], self.rng.u16(1024..)).into();
+            }
+            Change::DeadFirstEndpoint(end) => {
+                let endpoints = &mut self.endpoints[end as usize];
+                let dead = ([203, 0, 113, endpoints.len() as u8], 51820).into();
+                endpoints.insert(0, dead);
+                let endpoints = endpoints.clone();
+                self.configure(end);
+                // This is no fault while the endpoint in use stays in the list.
+                if endpoints.contains(&self.net.pair(end.is_a()).1.address) {
+                    return;
+                }
+            }
+        }
+
+        let has_lossless_path = match self.link {
+            Link::Healthy => true,
+            Link::UdpBlocked(_) => self.standby.is_some(),
+            _ => false,
+        };
+        self.works_from = has_lossless_path.then_some(now + RECOVERY);
+        self.expected.clear();
+    }
+
+    fn set_link(&mut self, link: Link) {
+        self.link = link;
+        let path = Path { delay: self.net.path.delay, ..Path::GOOD };
+        self.net.path = match link {
+            Link::Lossy(loss) => Path { loss, ..path },
+            Link::Reordering => Path { held: 0.4, twice: 0.2, ..path },
+            _ => path,
+        };
+        self.net.tcp_stalls =
+            ENDS.map(|end| matches!(link, Link::Cut(cut) if cut.includes(end.is_a())));
+        self.net.fate = Box::new(move |from_a, datagram| {
+            let is_lost = match link {
+                Link::Cut(direction) | Link::UdpBlocked(direction) => direction.includes(from_a),
+                Link::Losing(lost, direction) => {
+                    direction.includes(from_a) && kind(datagram) == lost
+                }
+                _ => false,
+            };
+            if is_lost { Delivery::Lose } else { Delivery::Deliver }
+        });
+    }
+
+    fn configure(&mut self, end: End) {
+        self.net.set_endpoints(end.is_a(), self.endpoints[end as usize].clone());
+    }
+
+    fn close_standby(&mut self) {
+        if let Some(standby) = &mut self.standby {
+            standby.close(&mut self.net);
+        }
+    }
+
+    /// Advances the time, and checks the promises after each event.
+    fn run(&mut self, duration: Duration) -> Result<(), Broken> {
+        let end = self.net.now() + duration;
+        while self.net.now() < end {
+            let until = end.min(self.next_packet).min(self.net.now() + TICK);
+            let (works_from, mut result) = (self.works_from, Ok(()));
+            self.net.run_until(until - self.net.now(), |net| {
+                if works_from.is_some_and(|from| net.now() >= from) {
+                    result = check_ends(net);
+                }
+                result.is_err()
+            });
+            result?;
+            self.check_arrivals()?;
+
+            if let Some(standby) = &mut self.standby {
+                standby.poll(&mut self.net);
+            }
+            if self.net.now() == self.next_packet {
+                self.send_packet();
+            }
+        }
+        self.check_duplicates()
+    }
+
+    fn send_packet(&mut self) {
+        let (now, rng) = (self.net.now(), &mut self.rng);
+        let (from, is_gossip) = (pick(rng, ENDS), rng.bool());
+        self.next_packet = now + millis(rng.u64(1..=self.packet_interval));
+
+        let send = if is_gossip { Net::send } else { Net::send_other };
+        let number = send(&mut self.net, from.is_a());
+        if self.works_from.is_some_and(|from| now >= from) {
+            let deadline = now + millis(self.net.path.delay.1);
+            self.expected.push_back(Expected { deadline, from, is_gossip, number });
+        }
+    }
+
+    fn check_arrivals(&mut self) -> Result<(), Broken> {
+        let net = &self.net;
+        while self.expected.front().is_some_and(|first| first.deadline <= net.now()) {
+            let Expected { deadline, from, is_gossip, number } = self.expected.pop_front().unwrap();
+            let flows = if is_gossip { &net.flows } else { &net.other_flows };
+            if !flows[from as usize].has_arrived(number) {
+                return Err(format!("a packet of {from:?} has not arrived by {deadline:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_duplicates(&mut self) -> Result<(), Broken> {
+        for end in ENDS {
+            if self.net.other_flows[end as usize].twice > 0 {
+                return Err(format!("a packet of {end:?} that is not gossip has arrived twice"));
+            }
+            // Each resend is followed by a second copy.
+            let (twice, resent) = (self.net.flows[end as usize].twice, self.resent(end));
+            if twice > 2 * resent {
+                return Err(format!("{end:?} has resent {resent} packets, but {twice} came twice"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how many gossip packets an end has resent, in all its processes.
+    fn resent(&mut self, end: End) -> u64 {
+        let now = self.net.wire.now;
+        let (station, other) = self.net.pair(end.is_a());
+        self.resent_before_restart[end as usize] + station.peer(now, other).counters.gossip_resent
+    }
+
+    fn last_handshake(&self) -> Option<std::time::Instant> {
+        let wire = &self.net.wire;
+        wire.a.peer(wire.now, &wire.b).last_handshake
+    }
+}
+
+/// Checks that both ends report health, and have not paused.
+fn check_ends(net: &Net) -> Result<(), Broken> {
+    for (end, station) in ENDS.into_iter().zip([&net.wire.a, &net.wire.b]) {
+        let (_, health) = station.device.health(net.wire.now)[0];
+        if health != Health::default() {
+            let state = if health.down_since.is_some() { "down" } else { "up" };
+            return Err(format!("{end:?} reports its peer as {state}, with {:?}", health.trouble));
+        }
+        let last_sent = net.last_sent[end as usize];
+        if net.now() > last_sent + MAX_PAUSE {
+            return Err(format!("{end:?} has sent nothing to its peer since {last_sent:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// The TCP connection from A to B, as the worker keeps it open.
+enum Standby {
+    Open { since: Duration },
+    Closed { dial_at: Duration },
+}
+
+impl Standby {
+    /// Closes a silent connection, or dials a new one if TCP's handshake would pass.
+    fn poll(&mut self, net: &mut Net) {
+        let now = net.now();
+        match *self {
+            Self::Open { since } => {
+                let is_silent = |heard: Duration| match heard > since {
+                    true => now >= heard + TCP_SILENCE,
+                    false => now >= since + 2 * TCP_SILENCE,
+                };
+                if net.last_heard_by_tcp.into_iter().any(is_silent) {
+                    self.close(net);
+                }
+            }
+            Self::Closed { dial_at } if now < dial_at => {}
+            Self::Closed { .. } if net.tcp_stalls.contains(&true) => self.close(net),
+            Self::Closed { .. } => {
+                net.open_stream(true);
+                *self = Self::Open { since: now };
+            }
+        }
+    }
+
+    fn close(&mut self, net: &mut Net) {
+        net.close_stream();
+        let delay = millis(net.rng.u64(..=REDIAL_DELAY.as_millis() as u64));
+        *self = Self::Closed { dial_at: net.now() + delay };
+    }
+}
+
+fn pick<T: Copy, const N: usize>(rng: &mut fastrand::Rng, choices: [T; N]) -> T {
+    choices[rng.usize(..N)]
+}
