@@ -321,6 +321,11 @@ impl Device {
                         peer.resets_mut().responded(now, Segment::of(&headers, packet));
                     }
                 }
+                if headers.protocol == ip::TCP
+                    && headers.ports.is_some_and(|(_, port)| Some(port) == gossip_port)
+                {
+                    cx.member.segment_received(&headers, packet);
+                }
                 // Only a device with gossip handles queries. A bare device delivers them to the TUN
                 // like any other packet.
                 if gossip_port.is_some() && query::is_message(&headers, packet) {
@@ -987,7 +992,7 @@ impl Device {
                 let others = others.filter_map(|other| Some(self.peers.get(other)?.link(now)));
                 let cluster = resets::Cluster {
                     others: others.collect(),
-                    exchanges_frequently: self.member.exchanges_frequently(now),
+                    exchanges_frequently: self.member.exchanges_frequently(now, id),
                 };
                 self.with_peer(now, id, |peer, cx| peer.reset_connections(cx, &cluster));
             }
@@ -1007,7 +1012,6 @@ impl Device {
     /// Records that the local Alertmanager started `ago` before `now`, and is joining its peers.
     pub(crate) fn begin_join(&mut self, now: Instant, ago: Duration) {
         let started = now.checked_sub(ago).unwrap_or(now);
-        self.member.started();
         self.with_each_peer(now, |peer, _| peer.resets_mut().begin_join(started));
     }
 
@@ -1250,6 +1254,7 @@ impl Device {
             packets: &mut self.packets,
             events: &mut self.events,
             probes: &mut self.probes,
+            member: &mut self.member,
             rng: &mut self.rng,
         };
         run(peer, &mut cx);

@@ -1,9 +1,9 @@
-//! Observes how often the local Alertmanager exchanges its state, which decides whether `resets`
-//! may abort its connection attempts.
+//! Observes how often another member exchanges its state, which decides whether `resets` may abort
+//! the connection attempts to that member.
 //!
 //! memberlist pauses for `--cluster.pushpull-interval` after each periodic exchange. So one short
 //! pause proves a short interval. A long pause proves nothing, because an exchange in between may
-//! have failed to connect. With TLS, the gossip is encrypted, so we see no exchange.
+//! have gone to a third member. With TLS, the gossip is encrypted, so we see no exchange.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const EVIDENCE_TTL: Duration = Duration::from_secs(300);
 /// The local port and the remote address of a TCP connection.
 pub(super) type Connection = (u16, SocketAddr);
 
-/// The periodic state exchanges that one process of Alertmanager has begun.
+/// The periodic state exchanges that one other member has begun with the local one.
 #[derive(Debug, Default)]
 pub(super) struct Exchanges {
     /// The connection and the start time of the exchange in progress.
@@ -34,7 +34,7 @@ pub(super) struct Exchanges {
 }
 
 impl Exchanges {
-    /// Handles the first data of an exchange. `dialed_at` is the time of the connection's SYN.
+    /// Handles the start of the local member's response. `dialed_at` is the time of its SYN-ACK.
     pub(super) fn exchange_started(
         &mut self,
         now: Instant,

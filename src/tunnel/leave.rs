@@ -15,7 +15,7 @@ use tracing::info;
 use super::PeerId;
 use super::exchanges::{Connection, Exchanges};
 use crate::net::ip::Headers;
-use crate::net::memberlist::wire::Decompressor;
+use crate::net::memberlist::wire::{Decompressor, Reader};
 use crate::net::memberlist::{self, Node, PUSH_PULL, StateHeader};
 use crate::net::offload::VnetHeader;
 use crate::net::tcp::{self, SYN, Segment};
@@ -70,7 +70,8 @@ pub(super) struct LocalMember {
     names: Names,
     /// Each new connection, with the time of its first SYN or SYN-ACK.
     connections: VecDeque<(Connection, Instant)>,
-    exchanges: Exchanges,
+    /// The exchanges of each other member, by its address.
+    exchanges: BTreeMap<IpAddr, Exchanges>,
     /// The last time at which a process may have used the gossip port.
     last_active: Option<Instant>,
     /// When the port was first seen closed.
@@ -93,6 +94,7 @@ impl LocalMember {
     pub(super) fn set_members(&mut self, id: PeerId, peer: IpAddr, own: IpAddr) {
         self.own_address = Some(own);
         self.peers.insert(id, peer);
+        self.exchanges.entry(peer).or_default();
     }
 
     /// Returns the peers that have a member.
@@ -110,15 +112,10 @@ impl LocalMember {
         &self.label
     }
 
-    /// Returns true if the member is seen to exchange its state at least every 5 s.
-    pub(super) fn exchanges_frequently(&self, now: Instant) -> bool {
-        self.exchanges.are_frequent(now)
-    }
-
-    /// Forgets the observed exchange interval, because a new Alertmanager process may have other
-    /// flags.
-    pub(super) fn started(&mut self) {
-        self.exchanges = Exchanges::default();
+    /// Returns true if a peer's member is seen to exchange its state at least every 5 s.
+    pub(super) fn exchanges_frequently(&self, now: Instant, id: PeerId) -> bool {
+        let exchanges = self.peers.get(&id).and_then(|address| self.exchanges.get(address));
+        exchanges.is_some_and(|exchanges| exchanges.are_frequent(now))
     }
 
     /// Reads the cluster label and new incarnation numbers from an outgoing gossip datagram.
@@ -160,14 +157,18 @@ impl LocalMember {
         {
             verdict = SegmentVerdict::BeginsState;
             self.update_names(now, SocketAddr::new(headers.source, port), header.nodes, nodes);
-            // Only periodic exchanges that our member begins show its interval. When our member
-            // only responds, the other member's timer has set the time.
-            if to == port && !header.is_join {
-                self.exchanges.exchange_started(now, connection, opened_at);
+            // Our member's response repeats whether the request was a join. After a join, the other
+            // member may be a new process with other flags.
+            match self.exchanges.get_mut(&headers.destination).filter(|_| from == port) {
+                Some(exchanges) if header.is_join => *exchanges = Exchanges::default(),
+                Some(exchanges) => exchanges.exchange_started(now, connection, opened_at),
+                None => {}
             }
         }
-        if tcp::is_closing(headers, packet) {
-            self.exchanges.connection_closed(now, connection);
+        if tcp::is_closing(headers, packet)
+            && let Some(exchanges) = self.exchanges.get_mut(&headers.destination)
+        {
+            exchanges.connection_closed(now, connection);
         }
         match &mut self.hold {
             Some(hold) if hold.packets.len() < MAX_HELD => {
@@ -175,6 +176,20 @@ impl LocalMember {
                 if was_holding { SegmentVerdict::Held } else { SegmentVerdict::HeldForLeave }
             }
             _ => verdict,
+        }
+    }
+
+    /// Inspects an incoming TCP segment for the gossip port.
+    ///
+    /// If it is a hushwire command that asks for the member's state, its connection is no longer
+    /// tracked. The response would look like one to a periodic exchange.
+    pub(super) fn segment_received(&mut self, headers: &Headers, packet: &[u8]) {
+        let Some((from, to)) = headers.ports else { return };
+        let connection = (to, SocketAddr::new(headers.source, from));
+        if let Some(index) = self.connections.iter().position(|(tracked, _)| *tracked == connection)
+            && is_query(memberlist::split_label(headers.payload(packet)).1)
+        {
+            self.connections.remove(index);
         }
     }
 
@@ -241,7 +256,6 @@ impl LocalMember {
     /// Records the name of the process that now owns the gossip port, and prepares a leave for all
     /// other names at this address.
     fn replace_member(&mut self, now: Instant, name: &[u8]) {
-        self.started();
         let mut dead_names = std::mem::take(&mut self.names);
         dead_names.remove(name);
         if let Some(hold) = &mut self.hold {
@@ -320,6 +334,12 @@ fn read_state(data: &[u8], decompressor: &mut Decompressor) -> Option<(StateHead
     let nodes = (0..header.nodes.min(MAX_NODES)).map_while(|_| Node::read(&mut reader).ok());
     let nodes = nodes.collect();
     (header.nodes > 0).then_some((header, nodes))
+}
+
+/// Returns true for hushwire's own request for a state, which lists no nodes and is not compressed.
+fn is_query(data: &[u8]) -> bool {
+    let [PUSH_PULL, header @ ..] = data else { return false };
+    StateHeader::read(&mut Reader::new(header)).is_ok_and(|header| header.nodes == 0)
 }
 
 fn format_names(names: &Names) -> String {

@@ -15,6 +15,7 @@ use super::drops::{DropReason, Drops};
 use super::health::{Condition, Evidence, Health, Trouble};
 use super::keyring::Keyring;
 use super::keys::{PresharedKey, PublicKey};
+use super::leave::LocalMember;
 use super::message::{DATA_OVERHEAD, INITIATION_LEN};
 use super::outbox::{Envelope, Outbox};
 use super::path::{Failing, PathSelector, Purpose};
@@ -52,6 +53,7 @@ pub(super) struct Context<'a> {
     pub(super) packets: &'a mut Joiner,
     pub(super) events: &'a mut VecDeque<Event>,
     pub(super) probes: &'a mut Probes,
+    pub(super) member: &'a mut LocalMember,
     pub(super) rng: &'a mut fastrand::Rng,
 }
 

@@ -5,8 +5,8 @@
 //!   attempt to each peer is aborted after a grace period, which runs for all peers at once.
 //! - Later, large messages and state exchanges for the other members queue behind a stuck attempt.
 //!   Aborting the attempt loses its message until the next state exchange. So we abort it only if
-//!   exchanges are frequent, and another member is reachable. Otherwise the attempt stays, and
-//!   survives a short outage by retransmission.
+//!   the receiver exchanges its state often, and another member is reachable. Otherwise the attempt
+//!   stays, and survives a short outage by retransmission.
 //! - An open connection is never reset. With TLS, all gossip uses one connection, and memberlist
 //!   would not notice a dead member if the dial itself failed.
 //!
@@ -90,8 +90,8 @@ impl Link {
 pub(super) struct Cluster {
     /// The tunnels to the other members.
     pub(super) others: Vec<Link>,
-    /// True if the local member exchanges its state often enough to repair a lost message before
-    /// another member would send a duplicate notification.
+    /// True if the peer's member exchanges its state often enough to repair a lost message before
+    /// it would send a duplicate notification.
     pub(super) exchanges_frequently: bool,
 }
 

@@ -23,9 +23,8 @@ const FIRST_CUT_OFF: &[(u8, u8)] = &[(1, 2), (2, 1), (1, 3), (3, 1)];
 /// How memberlist begins a periodic state exchange, and a reconnect.
 const STATE: &[u8] = b"\x06\x83\xa4Join\xc2\xa5Nodes\x03\xacUserStateLen\x00";
 const JOIN: &[u8] = b"\x06\x83\xa4Join\xc3\xa5Nodes\x03\xacUserStateLen\x00";
-/// The join of a new process at 10.99.0.1:9094, which lists only itself.
-const FIRST_JOIN: &[u8] = b"\x06\x83\xa4Join\xc3\xa5Nodes\x01\xacUserStateLen\x00\
-    \x83\xa4Name\xa1a\xa4Addr\xa4\x0a\x63\x00\x01\xa4Port\xcd\x23\x86";
+/// How `hushwire wait --cluster` asks a member for its state.
+const QUERY: &[u8] = b"\x06\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2";
 
 #[test]
 fn connections_end_from_the_third_second_of_a_cut_until_the_peer_is_heard() {
@@ -76,7 +75,7 @@ fn open_connection_is_never_reset() {
         let open = mesh.establish(2);
         mesh.lost = lost;
         for _ in 0..60 {
-            mesh.send_data(open, b"ping");
+            mesh.send_data(1, open, b"ping");
             assert_eq!(mesh.run(seconds(1)), [], "{lost:?}");
         }
         let syn = mesh.dial(2, GOSSIP);
@@ -85,39 +84,51 @@ fn open_connection_is_never_reset() {
 }
 
 #[test]
-fn attempts_stay_unless_the_member_is_seen_to_exchange_its_state_every_5_s() {
+fn attempts_stay_unless_the_receiver_is_seen_to_exchange_its_state_every_5_s() {
     type History = fn(&mut Mesh);
-    let histories: [(&str, History); 10] = [
+    let histories: [(&str, History); 12] = [
         ("nothing is known", |_| {}),
         ("the default of 60 s", |mesh| mesh.exchange_every(seconds(60), STATE)),
         ("20 s", |mesh| mesh.exchange_every(seconds(20), STATE)),
         ("6 s", |mesh| mesh.exchange_every(seconds(6), STATE)),
         ("reconnects", |mesh| mesh.exchange_every(seconds(1), JOIN)),
         ("TLS", |mesh| mesh.exchange_every(seconds(5), b"\x16\x03\x01")),
-        ("only the others are fast", |mesh| {
+        ("only the sender is fast", |mesh| {
             for _ in 0..3 {
-                mesh.respond_to_exchange();
+                let open = mesh.establish(2);
+                mesh.send_data(1, open, STATE);
+                mesh.close(open);
+                mesh.run(seconds(1));
+            }
+        }),
+        ("only the third member is fast", |mesh| {
+            for _ in 0..3 {
+                let open = mesh.respond(3, STATE, STATE);
+                mesh.close(open);
+                mesh.run(seconds(1));
+            }
+        }),
+        ("a command polls", |mesh| {
+            for _ in 0..3 {
+                mesh.respond_to_query();
                 mesh.run(seconds(1));
             }
         }),
         ("an outage has delayed a FIN", |mesh| {
-            let open = mesh.establish(3);
-            mesh.send_data(open, STATE);
+            let open = mesh.respond(2, STATE, STATE);
             mesh.run(seconds(28));
             mesh.close(open);
             mesh.run(seconds(2));
             mesh.exchange_every(seconds(20), STATE);
         }),
         ("the peer has reset an exchange", |mesh| {
-            let open = mesh.establish(3);
-            mesh.send_data(open, STATE);
+            mesh.respond(2, STATE, STATE);
             mesh.run(seconds(10));
             mesh.exchange_every(seconds(10), STATE);
         }),
         ("it has restarted with other flags", |mesh| {
             mesh.exchange_every(seconds(5), STATE);
-            let open = mesh.establish(3);
-            mesh.send_data(open, FIRST_JOIN);
+            mesh.respond(2, JOIN, JOIN);
         }),
     ];
     for (name, history) in histories {
@@ -131,11 +142,25 @@ fn attempts_stay_unless_the_member_is_seen_to_exchange_its_state_every_5_s() {
 }
 
 #[test]
+fn query_of_a_command_does_not_hide_the_interval() {
+    let mut mesh = Mesh::without_exchanges(&[Kind::Member; 3], 1);
+    for _ in 0..2 {
+        let open = mesh.respond(2, STATE, STATE);
+        mesh.respond_to_query();
+        mesh.close(open);
+        mesh.run(seconds(5));
+    }
+    mesh.respond_to_query();
+    mesh.lost = PAIR;
+    let syn = mesh.dial(2, GOSSIP);
+    assert_eq!(mesh.run(LATEST), [End::Unreachable(syn)]);
+}
+
+#[test]
 fn slow_transfer_of_a_large_state_does_not_hide_the_interval() {
     let mut mesh = Mesh::without_exchanges(&[Kind::Member; 3], 1);
     for _ in 0..2 {
-        let open = mesh.establish(3);
-        mesh.send_data(open, STATE);
+        let open = mesh.respond(2, STATE, STATE);
         mesh.run(seconds(3));
         mesh.close(open);
         mesh.run(millis(5400));
@@ -236,7 +261,7 @@ impl Mesh {
         Self::with(&vec![Kind::Member; size], seed)
     }
 
-    /// The first machine's member has exchanged its state as often as with the launcher's timers.
+    /// The second machine's member has exchanged its state as often as with the launcher's timers.
     fn with(kinds: &[Kind], seed: u64) -> Self {
         let mut mesh = Self::without_exchanges(kinds, seed);
         mesh.exchange_every(seconds(5), STATE);
@@ -289,33 +314,41 @@ impl Mesh {
         ack
     }
 
-    /// Sends a message to the second machine three times, each on a new connection, with a pause
-    /// after it.
+    /// Exchanges a message with the second machine three times, each time on a new connection of
+    /// that machine, and with a pause after it.
     fn exchange_every(&mut self, pause: Duration, message: &[u8]) {
         for _ in 0..3 {
-            let open = self.establish(2);
-            self.send_data(open, message);
+            let open = self.respond(2, message, message);
             self.close(open);
             self.run(pause);
         }
     }
 
-    /// Sends the first machine's state on a connection that the third one has opened.
-    fn respond_to_exchange(&mut self) {
-        self.next_port += 1;
-        let (from, to) = (([10, 99, 0, 1], GOSSIP).into(), ([10, 99, 0, 3], self.next_port).into());
-        let open = Segment { from, to, sequence: 500, acknowledged: 101, flags: ACK };
-        self.send(1, Segment { flags: SYN | ACK, ..open });
-        self.send_data(open, STATE);
+    /// Sends the first machine's state to a command on the second one, in a cluster with a label.
+    fn respond_to_query(&mut self) {
+        let open = self.respond(2, &[b"\xf4\x03lab", QUERY].concat(), STATE);
         self.close(open);
     }
 
-    /// Sends data on a connection of the first machine. No device checks the checksums.
-    fn send_data(&mut self, open: Segment, data: &[u8]) {
+    /// Lets the first machine accept a connection of another, and respond to its request. Returns
+    /// the first machine's next segment.
+    fn respond(&mut self, machine: u8, request: &[u8], response: &[u8]) -> Segment {
+        self.next_port += 1;
+        let from = ([10, 99, 0, 1], GOSSIP).into();
+        let to = ([10, 99, 0, machine], self.next_port).into();
+        let open = Segment { from, to, sequence: 500, acknowledged: 101, flags: ACK };
+        self.send(1, Segment { flags: SYN | ACK, ..open });
+        self.send_data(machine.into(), Segment { from: to, to: from, ..open }, request);
+        self.send_data(1, open, response);
+        open
+    }
+
+    /// Sends data on a connection. No device checks the checksums.
+    fn send_data(&mut self, machine: usize, open: Segment, data: &[u8]) {
         let mut packet = [&open.to_packet().unwrap(), data].concat();
         let length = u16::try_from(packet.len()).unwrap();
         packet[2..4].copy_from_slice(&length.to_be_bytes());
-        self.stations[0].send(self.now, &packet);
+        self.stations[machine - 1].send(self.now, &packet);
         self.deliver();
     }
 

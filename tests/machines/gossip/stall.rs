@@ -1,6 +1,6 @@
-//! Two of three members cannot reach each other. With frequent state exchanges, their gossip with
-//! the third goes on, and no check calls one of them stopped. With other timers, and for open
-//! connections, hushwire changes nothing.
+//! Two of three members cannot reach each other. If the other one exchanges its state often, a
+//! member's gossip with the third goes on, and no check calls one of them stopped. With other
+//! timers, and for open connections, hushwire changes nothing.
 
 use std::io::{ErrorKind, Read, Write};
 
@@ -10,28 +10,29 @@ use crate::support::machine::filter;
 use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{random_text, seconds, wait_for};
 
-/// Three members in which no timer ends a connection or drops a member. Only the first one may
-/// exchange its state.
-fn start_members<'lab>(tunnels: &[Tunnel<'lab>], interval: &str) -> [Alertmanager<'lab>; 3] {
-    let [second, third, first] =
-        [(2, "24h"), (3, "24h"), (1, interval)].map(|(number, interval)| {
-            let tunnel: &Tunnel<'_> = &tunnels[number - 1];
-            let mut flags = tunnel.alertmanager_flags();
-            flags.extend(
-                ["tcp-timeout", "probe-interval"].map(|name| format!("--cluster.{name}=24h")),
-            );
-            flags.push(format!("--cluster.pushpull-interval={interval}"));
-            Alertmanager::start(tunnel.machine(), &flags)
-        });
+/// Three members in which no timer ends a connection or drops a member. Only the member on the
+/// machine `fast` exchanges its state.
+fn start_members<'lab>(tunnels: &[Tunnel<'lab>], fast: usize) -> [Alertmanager<'lab>; 3] {
+    let [second, third, first] = [2, 3, 1].map(|number| {
+        let interval = if number == fast { "300ms" } else { "24h" };
+        let tunnel: &Tunnel<'_> = &tunnels[number - 1];
+        let mut flags = tunnel.alertmanager_flags();
+        flags.extend(["tcp-timeout", "probe-interval"].map(|name| format!("--cluster.{name}=24h")));
+        flags.push(format!("--cluster.pushpull-interval={interval}"));
+        Alertmanager::start(tunnel.machine(), &flags)
+    });
     wait_for("three members", seconds(60), || (first.cluster().1.len() == 3).then_some(()));
     [first, second, third]
 }
 
-/// Waits until a member has begun three periodic exchanges, so that hushwire has seen the pause
-/// between two.
-fn wait_for_exchanges(member: &mut Alertmanager<'_>) {
-    // The two joins log the same words.
-    let mut count = || member.process().log().matches("Initiating push/pull sync").count();
+/// Waits until a member has begun three periodic exchanges with the one on another machine, so that
+/// hushwire has seen the pause between two.
+fn wait_for_exchanges(member: &mut Alertmanager<'_>, machine: usize, family: Family) {
+    let partner = with_port(&overlay(machine, family), 9094);
+    // A join logs the same words.
+    let is_exchange =
+        |line: &&str| line.contains("Initiating push/pull sync") && line.contains(&partner);
+    let mut count = || member.process().log().lines().filter(is_exchange).count();
     let before = count();
     wait_for("three exchanges", seconds(60), || (count() >= before + 3).then_some(()));
 }
@@ -40,11 +41,11 @@ fn wait_for_exchanges(member: &mut Alertmanager<'_>) {
 fn large_messages_reach_the_third_member_and_the_join_check_fails() {
     let lab = Lab::new(3);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(3, Family::V4, &[Family::V4]));
-    let [mut first, _second, third] = start_members(&tunnels, "2s");
+    let [first, mut second, third] = start_members(&tunnels, 2);
     first.wait_for_members(&members(3, Family::V4), seconds(60));
     let joined = |timeout| tunnels[0].hushwire("wait", &["--joined", "--timeout", timeout]);
     assert!(joined("120").status.success());
-    wait_for_exchanges(&mut first);
+    wait_for_exchanges(&mut second, 1, Family::V4);
 
     cut_first_from_second(&lab);
     // Resets begin while the tunnel still counts as up, so this check's connection gets one.
@@ -62,17 +63,18 @@ fn large_messages_reach_the_third_member_and_the_join_check_fails() {
 }
 
 #[test]
-fn large_message_outlasts_a_short_cut_if_no_exchange_would_repair_its_loss() {
+fn large_message_outlasts_a_short_cut_if_only_its_sender_exchanges_its_state_often() {
     let lab = Lab::new(3);
     let tunnels = Tunnel::start_all(&lab, &Identity::all(3, Family::V4, &[Family::V4]));
-    let [first, second, _third] = start_members(&tunnels, "24h");
+    let [mut first, second, _third] = start_members(&tunnels, 1);
     // An attempt right after the start would count as the join, which ends for every member.
     first.wait_until_ready(&members(3, Family::V4));
     second.wait_for_silence(&first.silence(&random_text(2000)), seconds(60));
+    wait_for_exchanges(&mut first, 2, Family::V4);
 
     cut_first_from_second(&lab);
     let id = first.silence(&random_text(2000));
-    // A member with frequent exchanges would have lost the message by then.
+    // If the receiver had frequent exchanges, the attempt would have ended by then.
     wait_for("machine2 to be down", seconds(30), || {
         (!tunnels[0].peer("machine2").up).then_some(())
     });
@@ -88,8 +90,8 @@ fn open_connection_survives_and_a_new_one_is_not_refused() {
         let lab = Lab::new(3);
         let tunnels = Tunnel::start_all(&lab, &Identity::all(3, Family::V4, &[family]));
         filter(lab.machine(1), "input", "ct state invalid drop");
-        let [mut first, _second, _third] = start_members(&tunnels, "2s");
-        wait_for_exchanges(&mut first);
+        let [_first, mut second, _third] = start_members(&tunnels, 2);
+        wait_for_exchanges(&mut second, 1, family);
         let address = with_port(&overlay(2, family), 9094);
         let connect = || lab.machine(1).connect(address.parse().expect("an address"), seconds(60));
         let mut open = connect().expect("cannot connect");
