@@ -1,10 +1,11 @@
 //! Parses times as people and monitoring tools write them, and formats them in local time.
 //!
-//! An ambiguous time is refused: a report about the wrong hour is worse than none.
+//! An ambiguous time is refused: a report about the wrong hour is worse than none. No part of a
+//! text is ignored, unless it cannot change the time.
 
 use std::ops::RangeInclusive;
 
-use jiff::civil::{Date, Time};
+use jiff::civil::{Date, Time, Weekday};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Span, Timestamp};
 
@@ -12,8 +13,10 @@ const DAY: i64 = 86_400;
 const MONTHS: &str =
     "january february march april may june july august september october november december";
 const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday";
-/// Common time zone abbreviations, with their UTC offsets in minutes. CST and IST are omitted,
-/// because each stands for several zones.
+/// The keys that may precede a time, as in `ts=…`, in lower case.
+const KEYS: &str = "t ts time timestamp date tz from to since until start end startsat endsat \
+    updatedat activeat";
+/// Common time zone abbreviations, with their UTC offsets in minutes.
 #[rustfmt::skip]
 const ABBREVIATIONS: &[(&str, i32)] = &[
     ("WET", 0), ("WEST", 60), ("BST", 60), ("CET", 60), ("CEST", 120), ("EET", 120), ("EEST", 180),
@@ -22,22 +25,38 @@ const ABBREVIATIONS: &[(&str, i32)] = &[
     ("ACDT", 630), ("AEST", 600), ("AEDT", 660), ("NZST", 720), ("NZDT", 780), ("NDT", -150),
     ("NST", -210), ("ADT", -180), ("AST", -240), ("EDT", -240), ("EST", -300), ("CDT", -300),
     ("MDT", -360), ("MST", -420), ("PDT", -420), ("PST", -480), ("AKDT", -480), ("AKST", -540),
-    ("HST", -600),
+    ("HST", -600), ("HDT", -540), ("MET", 60), ("MEST", 120), ("WITA", 480), ("WIT", 540),
+    ("ChST", 600),
+];
+/// Abbreviations that stand for several zones. Each of these meanings needs its offset beside it.
+#[rustfmt::skip]
+const AMBIGUOUS_ABBREVIATIONS: &[(&str, i32)] = &[
+    ("CST", -360), ("CST", -300), ("CST", 480), ("IST", 60), ("IST", 120), ("IST", 330),
+    ("SST", -660), ("SST", 480), ("CDT", -240), ("PST", 480),
 ];
 
-const INVALID_TIME: &str = "cannot parse this as a time; write one such as
+const EXAMPLES: &str = "write a time such as
   03:12, yesterday 03:12, Dec 22 03:12:31, 2026-12-22 03:12:31 CET,
   2026-12-22T03:12:31Z, 1797909151 or now-2h";
 const AMBIGUOUS_DATE: &str = "the order of day and month is ambiguous; write 2026-12-22";
 const FUTURE_TIME: &str = "that time is in the future";
 const SKIPPED_TIME: &str = "that time was skipped by a change to daylight saving time";
+const TIME_RANGE: &str = "this looks like a range of times;
+  give a single time, and write a UTC offset as in 03:12 -0500";
+const WRONG_WEEKDAY: &str = "the weekday does not match the date";
 
 /// A time as a user has written it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeArg {
     Unix(i64),
     SecondsAgo(i64),
-    Civil { day: Day, time: Time, has_seconds: bool, offset: Option<Offset> },
+    Civil {
+        day: Day,
+        weekday: Option<Weekday>,
+        time: Time,
+        has_seconds: bool,
+        offset: Option<Offset>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +75,12 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
     let (time, zone_name) = TimeArg::parse(text)?;
     let given_zone = zone_name.map(|name| named_zone(name, now, local)).transpose()?;
     let at = time.resolve(now, given_zone.as_ref().unwrap_or(local))?;
+    if let (TimeArg::Civil { offset: Some(offset), .. }, Some(zone)) = (time, given_zone)
+        && zone.to_offset(timestamp(at.cast_signed())) != offset
+    {
+        let name = zone_name.unwrap_or_default();
+        return Err(format!("the UTC offset does not match the time zone {name}; leave one out"));
+    }
     let is_minute = matches!(time, TimeArg::Civil { has_seconds: false, .. });
     Ok(at..=if is_minute { at + 59 } else { at })
 }
@@ -82,9 +107,7 @@ pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
     let [start, end] = [from, to].map(|seconds| timestamp(seconds.cast_signed()));
     let name = |at| {
         let info = zone.to_offset_info(at);
-        let minutes = info.offset().seconds() / 60;
-        let sign = if minutes < 0 { '-' } else { '+' };
-        let offset = format!("UTC{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60);
+        let offset = format_offset(info.offset());
         match info.abbreviation() {
             "UTC" => "UTC".to_owned(),
             name if name.starts_with(char::is_alphabetic) => format!("{name} ({offset})"),
@@ -105,74 +128,101 @@ pub(crate) fn format_range(from: u64, to: u64, zone: &TimeZone) -> String {
     )
 }
 
+/// Formats an offset as in `UTC+01:00`.
+fn format_offset(offset: Offset) -> String {
+    let minutes = offset.seconds() / 60;
+    let sign = if minutes < 0 { '-' } else { '+' };
+    format!("UTC{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60)
+}
+
 /// Converts a Unix time. A time outside the years -9999 to 9999 becomes 1970.
 pub(crate) fn timestamp(unix: i64) -> Timestamp {
     Timestamp::from_second(unix).unwrap_or_default()
 }
 
 impl TimeArg {
-    /// Parses a time. Also returns the zone name in the text, unless the text has a UTC offset too.
+    /// Parses a time. Also returns the word that may name a zone, unless that word is a known
+    /// abbreviation of the text's UTC offset. The caller must not ignore the word.
     pub(crate) fn parse(text: &str) -> Result<(Self, Option<&str>), String> {
         let words = text.split(|c: char| c.is_whitespace() || ",\"'[]()".contains(c));
-        // Ignore the monotonic clock that Go appends (`m=+1.5`), and the key that precedes the time
-        // in a log line (`ts=`).
-        let words = words.filter(|word| !word.starts_with("m="));
-        let words: Vec<_> = words.filter_map(|word| word.rsplit('=').next()).collect();
-        let words: Vec<_> = words.into_iter().filter(|word| !word.is_empty()).collect();
+        let words = words.filter(|word| !is_monotonic_clock(word)).map(strip_key);
+        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
         if let Some(time) = parse_unix(&words).or_else(|| parse_relative(&words)) {
             return Ok((time, None));
         }
         let mut fields = Fields::default();
         for word in words {
-            fields.add(word).ok_or(if is_ambiguous_date(word) {
-                AMBIGUOUS_DATE
-            } else {
-                INVALID_TIME
-            })?;
+            fields.add(word).ok_or_else(|| fields.explain(Some(word)))?;
         }
-        let zone_name = fields.zone_name.filter(|_| fields.offset.is_none());
-        Ok((fields.finish().ok_or(INVALID_TIME)?, zone_name))
+        let time = fields.finish().ok_or_else(|| fields.explain(None))?;
+        let repeats_offset = |name| meanings(name).any(|offset| Some(offset) == fields.offset);
+        Ok((time, fields.zone_name.filter(|name| !repeats_offset(name))))
     }
 
     /// Returns the Unix time. A time without an offset is interpreted in `zone`.
     pub(crate) fn resolve(self, now: u64, zone: &TimeZone) -> Result<u64, String> {
         let now = now.cast_signed();
-        let candidates = match self {
-            Self::Unix(at) => vec![at],
-            Self::SecondsAgo(seconds) => vec![now - seconds],
-            Self::Civil { day, time, offset, .. } => {
+        let at = match self {
+            Self::Unix(at) => at,
+            Self::SecondsAgo(seconds) => now - seconds,
+            Self::Civil { day, weekday, time, offset, .. } => {
                 let zone = offset.map_or_else(|| zone.clone(), TimeZone::fixed);
-                let today = zone.to_datetime(timestamp(now)).date();
-                let ago = |days: i8| today.checked_sub(Span::new().days(days)).ok();
-                let dates = match day {
-                    Day::Latest => [ago(0), ago(1), ago(2)],
-                    Day::DaysAgo(days) => [ago(days), None, None],
-                    Day::OfYear(month, day) => {
-                        let of_year =
-                            |years_ago| Date::new(today.year() - years_ago, month, day).ok();
-                        [of_year(0), of_year(1), None]
-                    }
-                    Day::On(date) => [Some(date), None, None],
-                };
-                // When daylight saving time ends, an hour occurs twice. When it begins, an hour is
-                // skipped. So a local time matches zero, one or two instants.
-                let occurrences = dates.into_iter().flatten().flat_map(|date| {
-                    let civil = date.to_datetime(time);
-                    let zone = &zone;
-                    let ambiguous = zone.to_ambiguous_timestamp(civil);
-                    let both = [ambiguous.earlier(), ambiguous.later()].into_iter().flatten();
-                    both.filter(move |at| zone.to_datetime(*at) == civil)
-                });
-                occurrences.map(Timestamp::as_second).collect()
+                let at = latest_occurrence(day, time, timestamp(now), &zone)?;
+                if weekday.is_some_and(|weekday| weekday != zone.to_datetime(at).weekday()) {
+                    return Err(WRONG_WEEKDAY.to_owned());
+                }
+                at.as_second()
             }
         };
-        match candidates.iter().filter(|at| **at <= now).max() {
-            Some(at) => u64::try_from(*at).map_err(|_| INVALID_TIME),
-            None if candidates.is_empty() => Err(SKIPPED_TIME),
-            None => Err(FUTURE_TIME),
+        if at > now {
+            return Err(FUTURE_TIME.to_owned());
         }
-        .map_err(str::to_owned)
+        u64::try_from(at).map_err(|_| "that time is before 1970".to_owned())
     }
+}
+
+/// Returns the last instant up to `now` at which a zone had this day and time.
+fn latest_occurrence(
+    day: Day,
+    time: Time,
+    now: Timestamp,
+    zone: &TimeZone,
+) -> Result<Timestamp, String> {
+    let today = zone.to_datetime(now).date();
+    let ago = |days: i8| today.checked_sub(Span::new().days(days)).ok();
+    let dates = match day {
+        Day::Latest => [ago(0), ago(1), ago(2)],
+        Day::DaysAgo(days) => [ago(days), None, None],
+        Day::OfYear(month, day) => {
+            let of_year = |years_ago| Date::new(today.year() - years_ago, month, day).ok();
+            [of_year(0), of_year(1), None]
+        }
+        Day::On(date) => [Some(date), None, None],
+    };
+
+    // Only 29 February can be missing from both years.
+    let mut error = "that date needs its year";
+    for civil in dates.into_iter().flatten().map(|date| date.to_datetime(time)) {
+        // When daylight saving time ends, an hour occurs twice. When it begins, an hour is skipped.
+        // So a local time matches zero, one or two instants.
+        let ambiguous = zone.to_ambiguous_timestamp(civil);
+        let (Ok(first), Ok(last)) = (ambiguous.earlier(), ambiguous.later()) else {
+            return Err(FUTURE_TIME.to_owned());
+        };
+        if zone.to_datetime(first) != civil {
+            error = SKIPPED_TIME;
+        } else if first > now {
+            error = FUTURE_TIME;
+        } else if first == last || last > now {
+            return Ok(first);
+        } else {
+            let [first, last] = [first, last].map(|at| format_offset(zone.to_offset(at)));
+            return Err(format!(
+                "that time happened twice;\n  add {first} for the first, or {last} for the second"
+            ));
+        }
+    }
+    Err(error.to_owned())
 }
 
 /// Returns the zone for an abbreviation such as `CET`, or a name such as `Europe/Berlin`.
@@ -190,10 +240,36 @@ fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String
         Some(offset) => Ok(TimeZone::fixed(offset)),
         None => TimeZone::get(name).map_err(|_| {
             format!(
-                "the time zone \"{name}\" is unknown or ambiguous; write an offset such as +0530"
+                "\"{name}\" is unknown or ambiguous;\n  \
+                 write months in English, and a time zone as an offset such as +0530"
             )
         }),
     }
+}
+
+/// Returns each offset for which an abbreviation can stand.
+fn meanings(name: &str) -> impl Iterator<Item = Offset> {
+    let all = ABBREVIATIONS.iter().chain(AMBIGUOUS_ABBREVIATIONS);
+    all.filter(move |(known, _)| known.eq_ignore_ascii_case(name))
+        .filter_map(|(_, minutes)| Offset::from_seconds(minutes * 60).ok())
+}
+
+/// Returns true for the monotonic clock that Go appends to a time, such as `m=+1.5`.
+fn is_monotonic_clock(word: &str) -> bool {
+    let seconds = word.strip_prefix("m=+").or_else(|| word.strip_prefix("m=-"));
+    seconds.and_then(strip_fraction).and_then(number::<u64>).is_some()
+}
+
+/// Returns a word without the key that precedes a time in a log line or a URL, such as `ts=`.
+fn strip_key(word: &str) -> &str {
+    let Some((key, value)) = word.split_once('=') else { return word };
+    let key = key.to_ascii_lowercase();
+    // systemd has many such keys, as in `ActiveEnterTimestamp` and `__REALTIME_TIMESTAMP`.
+    let is_systemds = key.strip_suffix("timestamp").is_some_and(|rest| {
+        rest.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
+            && !rest.contains("monotonic")
+    });
+    if is_systemds || KEYS.split(' ').any(|known| known == key) { value } else { word }
 }
 
 /// Parses a Unix time in seconds, or in milliseconds as in Grafana's URLs, or in smaller units.
@@ -214,6 +290,10 @@ fn parse_relative(words: &[&str]) -> Option<TimeArg> {
     if text == "now" {
         return Some(TimeArg::SecondsAgo(0));
     }
+    // Do not join two numbers: `1,5 h ago` is not 15 hours ago.
+    if words.iter().filter(|word| word.contains(|c: char| c.is_ascii_digit())).count() > 1 {
+        return None;
+    }
     let amount = text.strip_prefix("now-").or_else(|| text.strip_suffix("ago"))?;
     let (count, unit) = amount.split_at(amount.find(|c: char| !c.is_ascii_digit())?);
     let unit = match unit {
@@ -230,17 +310,19 @@ fn parse_relative(words: &[&str]) -> Option<TimeArg> {
 #[derive(Default)]
 struct Fields<'a> {
     days_ago: Option<i8>,
-    weekday: Option<()>,
+    weekday: Option<Weekday>,
     year: Option<i16>,
     month: Option<i8>,
     day: Option<i8>,
     clock: Option<Clock>,
     is_pm: Option<bool>,
     offset: Option<Offset>,
+    /// A word that fits no other field, and so can only be the name of a zone.
     zone_name: Option<&'a str>,
 }
 
 /// A time of day as it was written, not yet validated.
+#[derive(Clone, Copy)]
 struct Clock {
     hour: i8,
     minute: i8,
@@ -255,22 +337,27 @@ impl<'a> Fields<'a> {
         let position = |names: &str| {
             let abbreviation =
                 Some(lower.trim_end_matches('.')).filter(|prefix| prefix.len() >= 3)?;
-            names.split(' ').position(|name| name.starts_with(abbreviation))
+            i8::try_from(names.split(' ').position(|name| name.starts_with(abbreviation))?).ok()
         };
         if word.starts_with(|c: char| c.is_ascii_digit()) {
-            return self.add_numeric(word);
+            return if may_be_range(word) { None } else { self.add_numeric(word) };
         }
         if let Some(offset) = parse_offset(&lower) {
             // Accept the same offset twice: Go prints `-0300 -03` for a zone without a name.
             return (*self.offset.get_or_insert(offset) == offset).then_some(());
         }
-        match (lower.as_str(), position(MONTHS)) {
-            (_, Some(month)) => set(&mut self.month, i8::try_from(month).ok()? + 1),
-            ("today", _) => set(&mut self.days_ago, 0),
-            ("yesterday", _) => set(&mut self.days_ago, 1),
-            ("am" | "pm", _) => set(&mut self.is_pm, lower == "pm"),
-            ("at", _) => Some(()),
-            _ if position(WEEKDAYS).is_some() => set(&mut self.weekday, ()),
+        if let Some(month) = position(MONTHS) {
+            return set(&mut self.month, month + 1);
+        }
+        if let Some(weekday) = position(WEEKDAYS) {
+            return set(&mut self.weekday, Weekday::from_monday_zero_offset(weekday).ok()?);
+        }
+        match lower.trim_end_matches('.') {
+            "today" => set(&mut self.days_ago, 0),
+            "yesterday" => set(&mut self.days_ago, 1),
+            "am" | "a.m" => set(&mut self.is_pm, false),
+            "pm" | "p.m" => set(&mut self.is_pm, true),
+            "at" => Some(()),
             _ if word.starts_with(|c: char| c.is_ascii_alphabetic()) => {
                 set(&mut self.zone_name, word)
             }
@@ -288,8 +375,10 @@ impl<'a> Fields<'a> {
                 [hour, minute, second] => Clock { hour, minute, second: Some(second) },
                 _ => return None,
             };
-            set(&mut self.clock, clock)?;
-            return if suffix.is_empty() { Some(()) } else { self.add(suffix) };
+            if !suffix.is_empty() {
+                self.add(suffix)?;
+            }
+            return set(&mut self.clock, clock);
         }
         if let Some((date, time)) = word.split_once(['T', 't']) {
             return self.add_numeric(date).and_then(|()| self.add_numeric(time));
@@ -308,9 +397,26 @@ impl<'a> Fields<'a> {
         set(&mut self.day, number(day)?)
     }
 
-    fn finish(self) -> Option<TimeArg> {
+    /// Returns why a word cannot be added, or without a word, why the fields are not a time.
+    fn explain(&self, word: Option<&str>) -> String {
+        let has_clock = |word: &str| word.starts_with(char::is_numeric) && word.contains(':');
+        let is_range = |word: &str| match word.rsplit_once(['-', '–', '/']) {
+            Some((start, end)) if start.contains(':') && has_clock(end) => true,
+            _ => may_be_range(word) || has_clock(word) && self.clock.is_some(),
+        };
+        // Blame an unknown word first. In another language, it can be why a later word is invalid.
+        let is_unknown = |name: &&str| !name.contains('/') && meanings(name).next().is_none();
+        match (word, self.zone_name.filter(is_unknown).or(word)) {
+            (Some(word), _) if is_ambiguous_date(word) => AMBIGUOUS_DATE.to_owned(),
+            (Some(word), _) if is_range(word) => TIME_RANGE.to_owned(),
+            (_, Some(culprit)) => format!("cannot parse \"{culprit}\"; {EXAMPLES}"),
+            (_, None) => format!("cannot parse this; {EXAMPLES}"),
+        }
+    }
+
+    fn finish(&self) -> Option<TimeArg> {
         let day = match (self.days_ago, self.year, self.month, self.day) {
-            // A weekday is accepted only beside a full date, and is then ignored.
+            // A weekday is accepted only beside a date, which it must match.
             (_, _, None, _) if self.weekday.is_some() => return None,
             (None, None, None, None) => Day::Latest,
             (Some(days), None, None, None) => Day::DaysAgo(days),
@@ -329,19 +435,31 @@ impl<'a> Fields<'a> {
             None => hour,
         };
         let time = Time::new(hour, minute, second.unwrap_or_default(), 0).ok()?;
-        Some(TimeArg::Civil { day, time, has_seconds: second.is_some(), offset: self.offset })
+        let Self { weekday, offset, .. } = *self;
+        Some(TimeArg::Civil { day, weekday, time, has_seconds: second.is_some(), offset })
     }
 }
 
 /// Sets a field. Returns `None` if the field already had a value.
 fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
-    field.replace(value).is_none().then_some(())
+    field.is_none().then(|| *field = Some(value))
 }
 
 /// Returns true for a date such as `03/04/2026`, which is in March or in April.
 fn is_ambiguous_date(word: &str) -> bool {
     let parts: Option<Vec<u16>> = word.split(['/', '-']).map(number).collect();
     matches!(parts.as_deref(), Some([first @ 1..=12, second @ 1..=12, _]) if first != second)
+}
+
+/// Returns true for `03:00-04:00` or `09:00-10`, which can be a range or a time with an offset.
+/// Programs print an offset only after seconds, or after a date and a `T`.
+fn may_be_range(word: &str) -> bool {
+    let Some((start, end)) = word.split_once('-') else { return false };
+    let is_minute = |text: &str| {
+        text.split_once(':')
+            .is_some_and(|(hour, minute)| number::<u8>(hour).and(number::<u8>(minute)).is_some())
+    };
+    is_minute(start) && (is_minute(end) || end.len() <= 2 && number::<u8>(end).is_some())
 }
 
 /// Parses `z`, `utc`, `+01`, `-0500`, `+05:30` or `gmt+1`, in lower case.
@@ -362,7 +480,12 @@ fn parse_offset(word: &str) -> Option<Offset> {
     };
     let is_valid = (hours.len() == 2 || after_name.is_some()) && minutes.len() == 2;
     let (hours, minutes): (i32, i32) = (number(hours)?, number(minutes)?);
-    let seconds = (is_valid && hours < 24 && minutes < 60).then(|| (hours * 60 + minutes) * 60)?;
+    // Refuse an offset that no zone has. After a minus sign, it is more likely the end of a range.
+    let exists = match sign {
+        1 => hours <= 14 && minutes < 60,
+        _ => matches!((hours, minutes), (0..=12, 0) | (2..=4 | 9, 30)),
+    };
+    let seconds = (is_valid && exists).then(|| (hours * 60 + minutes) * 60)?;
     Offset::from_seconds(sign * seconds).ok()
 }
 
@@ -394,6 +517,11 @@ mod tests {
         at.map_or_else(|error| error, |at| format(*at.start(), 0, &TimeZone::UTC))
     }
 
+    #[track_caller]
+    fn refusal(text: &str) -> String {
+        parse(text, NOW, &berlin()).expect_err(text)
+    }
+
     #[test]
     fn times_are_parsed_as_programs_print_them() {
         let same_time = [
@@ -404,6 +532,8 @@ mod tests {
             "2026-12-22 03:12:31.123456789 +0000 UTC m=+0.001",
             "2026-12-21 22:12:31.123 -0500 EST",
             "2026-12-22 00:12:31 -0300 -03",
+            "2026-12-22 08:42:31 +0530 IST",
+            "2026-12-22 11:12:31 +0800 CST",
             "2026/12/22 04:12:31",
             // amtool.
             "2026-12-22 03:12:31 UTC",
@@ -419,7 +549,7 @@ mod tests {
             "Tue, 22 Dec 2026 03:12:31 GMT",
             "1797909151.123456",
             "@1797909151",
-            "1797909151123456",
+            "__REALTIME_TIMESTAMP=1797909151123456",
             // Times as Grafana displays them.
             "2026-12-22 04:12:31.123",
             "from=1797909151123",
@@ -427,6 +557,10 @@ mod tests {
             "22/12/2026, 04:12:31",
             "22.12.2026, 04:12:31",
             "December 21, 2026 at 10:12:31 PM GMT-5",
+            // Times as people write them.
+            "Dec. 21, 2026, 10:12:31 p.m. EST",
+            "Dec. 22, 2026, 3:12:31a.m. UTC",
+            "2026-12-22 04:12:31 CET (UTC+01:00)",
         ];
         for text in same_time {
             assert_eq!(read(text, NOW), "2026-12-22 03:12:31", "{text}");
@@ -448,6 +582,10 @@ mod tests {
             ("Jul  1 03:12", "2026-07-01 01:12:00"),
             ("Dec 31 03:12", "2025-12-31 02:12:00"),
             ("2026-12-22T03:12", "2026-12-22 02:12:00"),
+            ("2026-12-22T03:12-05:00", "2026-12-22 08:12:00"),
+            ("03:12 -05:00", "2026-12-23 08:12:00"),
+            ("03:12-0500", "2026-12-23 08:12:00"),
+            ("7:30 p.m. UTC", "2026-12-23 19:30:00"),
             ("2024-02-29 12:00", "2024-02-29 11:00:00"),
             ("now", "2026-12-23 22:30:00"),
             ("now-2h", "2026-12-23 20:30:00"),
@@ -465,13 +603,15 @@ mod tests {
         #[rustfmt::skip]
         let invalid = [
             "", "3", "never", "24:00", "03:60", "03:12:61", "13:12 pm", "2026-12-22", "é", "03:12é",
-            "2026-02-30 03:12", "12/22 03:12", "-1:00", "03:12+1", "1:2:3:4", "03:12 04:12",
+            "2026-02-30 03:12", "12/22 03:12", "-1:00", "03:12+1", "1:2:3:4",
             "Mon 03:12", "yesterday Dec 22 03:12", "03:12 +0100 +0200", "Feb 30 03:12",
-            "1969-12-31 03:12", "now-99999d",
         ];
         for text in invalid {
-            assert_eq!(read(text, NOW), INVALID_TIME, "{text}");
+            assert!(refusal(text).starts_with("cannot parse "), "{text}");
         }
+        assert_eq!(refusal("1969-12-31 03:12"), "that time is before 1970");
+        assert_eq!(refusal("now-99999d"), "that time is before 1970");
+        assert_eq!(refusal("Feb 29 03:12"), "that date needs its year");
         assert_eq!(read("03/04/2026 03:12", NOW), AMBIGUOUS_DATE);
         assert_eq!(read("today 23:31", NOW), FUTURE_TIME);
         assert_eq!(read("2027-01-01 00:00", NOW), FUTURE_TIME);
@@ -484,12 +624,112 @@ mod tests {
     }
 
     #[test]
+    fn range_is_not_mistaken_for_an_offset() {
+        #[rustfmt::skip]
+        let ranges = [
+            "19:25-19:35", "2025-12-23 19:25-19:35", "2025-12-23T19:25-19:35", "03:00-04:00",
+            "23:30-00:00", "9:00-10", "09:25:00-09:35", "19:25:00-19:35:00", "19:25–19:35",
+            "19:25 to 19:35", "03:12 04:12", "03:00-04:00 UTC",
+        ];
+        for text in ranges {
+            assert_eq!(refusal(text), TIME_RANGE, "{text}");
+        }
+    }
+
+    #[test]
+    fn nothing_that_could_change_the_time_is_ignored() {
+        for (text, cause) in [
+            ("mar 23 dic 2025 19:30:00 UTC", "\"dic\" is unknown"),
+            ("mar 23 dic 2025 19:30:00 CET", "cannot parse \"dic\""),
+            ("23 dic 2025 19:30", "cannot parse \"dic\""),
+            ("7:30 evening +0100", "\"evening\" is unknown"),
+            ("gestern 19:30Z", "\"gestern\" is unknown"),
+            ("19:30 UTC PST", "does not match the time zone PST"),
+            ("19:30 +0100 EST", "does not match the time zone EST"),
+            ("19:30 +0300 IST", "\"IST\" is unknown or ambiguous"),
+            ("19:30 -19:35", "cannot parse \"-19:35\""),
+            ("19:30 +1935", "cannot parse \"+1935\""),
+            ("Mon 2026-12-22 03:12", WRONG_WEEKDAY),
+            ("Mon Dec 22 03:12", WRONG_WEEKDAY),
+            ("1,5 h ago", "cannot parse"),
+            ("from=1797909151123&to=1797999151123", "cannot parse \"1797909151123&to="),
+            ("yesterday=03:12", "cannot parse \"yesterday=03:12\""),
+            ("03:12 m=pm", "\"m=pm\" is unknown"),
+            ("__MONOTONIC_TIMESTAMP=1797909151", "cannot parse"),
+        ] {
+            assert!(refusal(text).contains(cause), "{text}: {}", refusal(text));
+        }
+    }
+
+    #[test]
+    fn random_times_are_read_back_in_each_spelling() {
+        // Each spelling has a zone or is a Unix time, so it is also exact in a repeated hour.
+        let exact = [
+            "ts=%Y-%m-%dT%H:%M:%S.123%:z",
+            "time=\"%Y-%m-%dT%H:%M:%S%:z\"",
+            "%Y-%m-%dT%H:%M%:z",
+            "%Y-%m-%dT%H:%M:%S%z",
+            "%Y-%m-%d %H:%M:%S%:z",
+            "%Y-%m-%d %H:%M:%S.123456789 %z %Z m=+12.5",
+            "%Y-%m-%d %H:%M:%S %Z",
+            "%a %Y-%m-%d %H:%M:%S %Z",
+            "%a %b %e %H:%M:%S %Z %Y",
+            "%a %b %e %I:%M:%S %p %Z %Y",
+            "%a, %d %b %Y %H:%M:%S %z",
+            "%A, %B %-d, %Y at %-I:%M %P GMT%:z",
+            "@%s",
+            "%s.123456",
+            "from=%s123",
+        ];
+        let local = ["%b %d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y/%m/%d %H:%M:%S", "%d.%m.%Y, %H:%M:%S"];
+        let zones = [
+            "UTC0",
+            "CET-1CEST,M3.5.0,M10.5.0/3",
+            "EST5EDT,M3.2.0,M11.1.0",
+            "NST3:30NDT,M3.2.0,M11.1.0",
+            "NZST-12NZDT,M9.5.0,M4.1.0/3",
+            "IST-5:30",
+            "CST-8",
+            "<-03>3",
+            "<+0545>-5:45",
+        ];
+
+        let mut random = fastrand::Rng::with_seed(1);
+        for zone in zones.map(|zone| TimeZone::posix(zone).unwrap()) {
+            for round in 0..100 {
+                // Every other time is close to the end of daylight saving time in Berlin.
+                let at = match round % 2 {
+                    0 => NOW - random.u64(..360 * 86_400),
+                    _ => 1_792_890_000 - 7200 + random.u64(..4 * 3600),
+                };
+                let zoned = timestamp(at.cast_signed()).to_zoned_datetime(zone.clone());
+                let is_repeated = zone.to_ambiguous_timestamp(zoned.datetime()).is_ambiguous();
+                for spelling in exact.iter().chain(&local) {
+                    let text = zoned.strftime(spelling).to_string();
+                    let result = parse(&text, NOW, &zone);
+                    if is_repeated && local.contains(spelling) {
+                        assert!(result.expect_err(&text).contains("happened twice"), "{text}");
+                    } else if spelling.contains("%S") || spelling.contains("%s") {
+                        assert_eq!(result, Ok(at..=at), "{text}");
+                    } else {
+                        assert_eq!(result, Ok(at / 60 * 60..=at / 60 * 60 + 59), "{text}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
     fn daylight_saving_time_skips_an_hour_or_repeats_it() {
         assert_eq!(read("2026-03-29 02:30", NOW), SKIPPED_TIME);
         // On the evening of the day that skipped 02:30, the most recent 02:30 was a day earlier.
         assert_eq!(read("02:30", 1_774_810_000), "2026-03-28 01:30:00");
         assert_eq!(read("03:12", 1_774_810_000), "2026-03-29 01:12:00");
-        assert_eq!(read("2026-10-25 02:30", NOW), "2026-10-25 01:30:00");
+        let twice =
+            "that time happened twice;\n  add UTC+02:00 for the first, or UTC+01:00 for the second";
+        assert_eq!(read("2026-10-25 02:30", NOW), twice);
+        assert_eq!(read("02:30", 1_792_900_000), twice);
+        assert_eq!(read("2026-10-25 02:30 UTC+01:00", NOW), "2026-10-25 01:30:00");
         assert_eq!(read("2026-10-25 02:30 CEST", NOW), "2026-10-25 00:30:00");
         // Between the two occurrences of 02:30, only the first is in the past.
         assert_eq!(read("02:30", 1_792_890_600), "2026-10-25 00:30:00");

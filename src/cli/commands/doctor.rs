@@ -34,7 +34,7 @@ Exit codes:
   0  no check has failed, though there may be warnings (!); with --at, there
      was no outage around that time
   1  a check has failed, or this user may not query the running hushwire
-  2  --at is not a time in the past"
+  2  --at is not a single, unambiguous time in the past"
 )]
 pub(crate) struct DoctorArgs {
     /// Print JSON, for scripts
