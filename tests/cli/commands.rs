@@ -486,6 +486,41 @@ fn init_checks_its_values_before_it_writes() {
     assert_eq!(std::fs::read_dir(scratch.0.path()).unwrap().count(), 0);
 }
 
+/// Runs `init` in a directory, so that `config` can be a relative path.
+fn init_in(scratch: &Scratch, config: &str) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_hushwire"))
+        .args(["init", "--name", "machine1", "--address", "10.99.0.1", "--config", config])
+        .current_dir(scratch.0.path())
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn init_refuses_a_directory_and_names_a_file_in_it() {
+    let scratch = Scratch::new();
+    std::fs::create_dir_all(scratch.path("keys/a")).unwrap();
+    std::os::unix::fs::symlink("a", scratch.path("keys/link")).unwrap();
+    let absolute = scratch.path("keys/a");
+    for config in
+        ["keys/a", "keys/a/", "keys/a/..", "keys/link", "keys/b/", "keys/b/.", "b/..", &absolute]
+    {
+        let output = init_in(&scratch, config);
+        assert_code(&output, 2);
+        let advice = format!("use --config {}/hushwire.toml\n", config.trim_end_matches('/'));
+        assert!(text(&output.stderr).ends_with(&advice), "{}", text(&output.stderr));
+        assert!(output.stdout.is_empty());
+    }
+    let _socket = std::os::unix::net::UnixListener::bind(scratch.path("keys/socket")).unwrap();
+    assert!(text(&init_in(&scratch, "keys/socket").stderr).contains("not a regular file"));
+    let count = |name| std::fs::read_dir(scratch.path(name)).unwrap().count();
+    assert_eq!([".", "keys", "keys/a"].map(count), [1, 3, 0]);
+
+    for config in [".", "./"] {
+        assert_code(&init_in(&scratch, config), 0);
+        std::fs::remove_file(scratch.path("private.key")).unwrap();
+    }
+}
+
 /// Otherwise the public key would be lost.
 #[test]
 fn init_writes_no_key_if_its_block_cannot_be_printed() {

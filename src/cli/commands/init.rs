@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use clap::Args;
@@ -28,6 +29,8 @@ use crate::text::{shell, wrap};
 use crate::tunnel::{PrivateKey, PublicKey};
 
 const README: &str = "/usr/share/doc/hushwire/README.md";
+const DEFAULT_FILE_NAME: &str = "hushwire.toml";
+const OTHER_DIRECTORY: &str = "name a file elsewhere, as in --config DIRECTORY/hushwire.toml";
 
 /// Generate this machine's key, and print its `[[peer]]` block
 ///
@@ -156,6 +159,8 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
+    require_file(config)?;
+
     // Look for an existing key wherever the service would. If the service gets its key from a
     // secret store, it would ignore a new key file.
     let name = Path::new("private.key");
@@ -167,7 +172,7 @@ pub(super) fn run(
     let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
     create_readable_directory(directory).map_err(|error| {
         Failure::failed(format_args!(
-            "cannot create the directory {}: {error}; {as_root}choose another directory with --config",
+            "cannot create the directory {}: {error}; {as_root}{OTHER_DIRECTORY}",
             directory.display()
         ))
     })?;
@@ -179,7 +184,7 @@ pub(super) fn run(
         Err(NotWritten::Exists) => return reprint_block(&path, arguments, out),
         Err(NotWritten::Failed(error)) => {
             return Err(Failure::failed(format_args!(
-                "cannot write {}: {error}; {as_root}choose another directory with --config",
+                "cannot write {}: {error}; {as_root}{OTHER_DIRECTORY}",
                 path.display()
             )));
         }
@@ -230,6 +235,29 @@ pub(super) fn run(
     let _ = write!(io::stderr(), "{notes}");
     file.keep();
     Ok(())
+}
+
+/// Refuses a `--config` that cannot be a file. The key goes beside that path, and not into it.
+fn require_file(config: &Path) -> Result<(), Failure> {
+    // For `.` and `./`, the key goes into the current directory, as the user expects.
+    if config == Path::new(".") {
+        return Ok(());
+    }
+
+    // Read the bytes, because `Path` ignores a final `/` or `/.`.
+    let last_part = config.as_os_str().as_bytes().rsplit(|byte| *byte == b'/').next();
+    let problem = if config.is_dir() || matches!(last_part, Some(b"" | b"." | b"..")) {
+        format!(
+            "this names a directory, and not a file\n\
+             To write the key into it, use --config {}",
+            shell::quote(config.join(DEFAULT_FILE_NAME))
+        )
+    } else if config.exists() && !config.is_file() {
+        format!("this is not a regular file\nThe key goes beside it, so {OTHER_DIRECTORY}")
+    } else {
+        return Ok(());
+    };
+    Err(Failure::Configuration(format!("hushwire: --config {}: {problem}", config.display())))
 }
 
 /// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into
