@@ -4,7 +4,7 @@
 //! finds this machine.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ipnet::IpNet;
@@ -27,7 +27,7 @@ use crate::tunnel::Gossip;
 /// The default name of the interface.
 pub const DEFAULT_NAME: &str = "hush0";
 /// The file that `hushwire init` writes, in the directory of the configuration.
-const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
+pub(crate) const DEFAULT_PRIVATE_KEY_FILE: &str = "private.key";
 /// The default port of Alertmanager's `--cluster.listen-address`.
 pub const DEFAULT_GOSSIP_PORT: u16 = 9094;
 /// The gossip port of a Grafana Alerting that runs beside Alertmanager. Unless `[gossip]` sets
@@ -113,6 +113,17 @@ pub fn interface_name(path: &Path) -> Result<String, Errors> {
     let mut interface = Section::root(&document, &report).section("interface");
     let name = interface.text("name", values::interface_name);
     report.result(Some(name.unwrap_or_else(|| DEFAULT_NAME.to_owned())))
+}
+
+/// Reads only `private_key_file`, even if the file has errors. Returns `None` if the file cannot be
+/// read, or has no valid value for it.
+pub(crate) fn private_key_file(path: &Path) -> Option<PathBuf> {
+    let text = read_shared(path).ok()?;
+    let text = text::plain(&text);
+    let report = Report::new(path, &text);
+    let (document, _) = DeTable::parse_recoverable(&text);
+    let mut interface = Section::root(document.get_ref(), &report).section("interface");
+    interface.text("private_key_file", values::key_file)
 }
 
 /// The values that were read from a file. An invalid value is reported, and then treated as absent.

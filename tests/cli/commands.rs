@@ -521,6 +521,38 @@ fn init_refuses_a_directory_and_names_a_file_in_it() {
     }
 }
 
+#[test]
+fn init_refuses_a_file_that_names_another_key() {
+    let scratch = Scratch::new();
+    std::fs::create_dir(scratch.path("etc")).unwrap();
+    let init_with = |key: &str, rest: &str| {
+        let file = format!("[interface]\nprivate_key_file = \"{key}\"\n{rest}");
+        std::fs::write(scratch.path("etc/office.toml"), file).unwrap();
+        init_in(&scratch, "etc/office.toml")
+    };
+    let assert_refused = |key: &str, rest: &str| {
+        let output = init_with(key, rest);
+        assert_code(&output, 1);
+        let said = text(&output.stderr);
+        assert!(said.contains(&format!("hushwire genkey --out etc/{key}\n")), "{said}");
+        assert!(said.contains(&format!("hushwire pubkey < etc/{key}\n")), "{said}");
+        assert!(output.stdout.is_empty() && !said.contains("move"), "{said}");
+    };
+
+    assert_refused("office.key", "");
+    assert_refused("office/private.key", "");
+    assert_refused("office.key", "mtu = \"wrong\"\n[[peer]\n");
+    assert_eq!(std::fs::read_dir(scratch.path("etc")).unwrap().count(), 1);
+
+    let default_key = scratch.path("etc/private.key");
+    for key in ["private.key", "./private.key", "../etc/private.key", &default_key] {
+        assert_code(&init_with(key, ""), 0);
+        // Now private.key exists, as it does beside another instance.
+        assert_refused("office.key", "");
+        std::fs::remove_file(&default_key).unwrap();
+    }
+}
+
 /// Otherwise the public key would be lost.
 #[test]
 fn init_writes_no_key_if_its_block_cannot_be_printed() {

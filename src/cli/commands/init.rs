@@ -160,10 +160,11 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
     require_file(config)?;
+    require_default_key(config, deployment)?;
 
     // Look for an existing key wherever the service would. If the service gets its key from a
     // secret store, it would ignore a new key file.
-    let name = Path::new("private.key");
+    let name = Path::new(parser::DEFAULT_PRIVATE_KEY_FILE);
     if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
         return reprint_block(&existing, arguments, out);
     }
@@ -260,6 +261,34 @@ fn require_file(config: &Path) -> Result<(), Failure> {
     Err(Failure::Configuration(format!("hushwire: --config {}: {problem}", config.display())))
 }
 
+/// Refuses a configuration whose `private_key_file` is not the file that this command writes.
+fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Failure> {
+    let config = if config.is_dir() { &config.join(DEFAULT_FILE_NAME) } else { config };
+    let Some(named) = parser::private_key_file(config) else { return Ok(()) };
+
+    // Resolve the directory by itself if the key does not exist yet.
+    let resolve = |path: &Path| {
+        let in_directory =
+            || Some(parent_directory(path).canonicalize().ok()?.join(path.file_name()?));
+        path.canonicalize().ok().or_else(in_directory)
+    };
+    let path = config.with_file_name(&named);
+    if resolve(&path) == resolve(&config.with_file_name(parser::DEFAULT_PRIVATE_KEY_FILE)) {
+        return Ok(());
+    }
+
+    let path = load::find_key(&named, config, &Environment::default(), deployment).unwrap_or(path);
+    Err(Failure::failed(format_args!(
+        "{} sets private_key_file to {}\n\
+         `init` writes only private.key, which would not be used. Nothing was changed.\n\
+         If the key does not exist yet, create it:\n    hushwire genkey --out {key}\n\
+         Then print its public key, for this machine's [[peer]] block:\n    hushwire pubkey < {key}",
+        config.display(),
+        named.display(),
+        key = shell::quote(&path)
+    )))
+}
+
 /// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into
 /// the file.
 fn comment(remark: &str) -> String {
@@ -291,6 +320,9 @@ fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Resu
             "This output lacks anything else that you have added to {}{example}.\n",
             config.display()
         );
+    }
+    if config.file_name().is_some_and(|name| name != DEFAULT_FILE_NAME) {
+        notes += "For a second instance, keep this key, and set private_key_file in its file.\n";
     }
     Err(Failure::failed(format_args!(
         "{} exists: it is the identity of this machine, which its peers know.\n{notes}\
