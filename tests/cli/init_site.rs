@@ -74,6 +74,8 @@ fn rotation_lists_both_keys_until_the_old_files_are_deleted() {
 
     let error = init_site(&directory, &format!("{TWO} --rotate")).unwrap_err();
     assert!(error.contains("a key rotation is in progress"), "{error}");
+    assert!(error.contains("print the blocks again") && error.contains("without --rotate"));
+    assert!(error.lines().all(|line| line.len() <= 80), "{error}");
     assert_eq!(init_site(&directory, TWO), Ok(during));
 
     fs::remove_file(directory.path().join("west/0.private.key.old")).unwrap();

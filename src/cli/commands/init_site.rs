@@ -128,8 +128,12 @@ impl Replica {
         let old_key = key.with_extension("key.old");
         if site.rotate && old_key.exists() {
             return Err(Failure::failed(format_args!(
-                "a key rotation is in progress; finish it, and delete {}",
-                old_key.display()
+                "a key rotation is in progress: {} exists\n\
+                 To print the blocks again, as for a file that `>` has just emptied, run this\n\
+                 without --rotate. Before another rotation, finish this one, and delete\n\
+                 {}/*.old.",
+                old_key.display(),
+                site.name
             )));
         }
         // A rotation needs the current key. Without it, the printed blocks would lack the public
