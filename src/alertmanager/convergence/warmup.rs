@@ -35,18 +35,12 @@ pub(super) enum Api {
     NotFound,
 }
 
-impl Api {
-    /// Returns true if the API has not responded, in which case Prometheus may be unable to send
-    /// alerts.
-    fn is_closed(self) -> bool {
-        matches!(self, Self::Silent | Self::NotFound)
-    }
-}
-
 /// The Alertmanager on this machine.
 pub(super) struct Local {
     pub(super) address: SocketAddr,
     pub(super) api: Api,
+    /// True if the port of the API is open. A member that is only slow to respond keeps its alerts.
+    pub(super) is_api_open: bool,
     /// The age of its process.
     pub(super) age: Option<Duration>,
 }
@@ -97,7 +91,7 @@ pub(super) struct Warmup {
     /// The time within which Prometheus resends each firing alert.
     resend_interval: Duration,
     first_seen: HashMap<Instance, f64>,
-    /// The last poll at which the local API was closed, and so could not receive alerts.
+    /// The last poll at which the local API's port was closed, so that no alerts could arrive.
     api_closed_at: Option<f64>,
 }
 
@@ -114,7 +108,7 @@ impl Warmup {
         local: Option<&Local>,
         timers: Timers,
     ) -> Vec<Pending> {
-        if local.is_some_and(|local| local.api.is_closed()) {
+        if local.is_some_and(|local| !local.is_api_open) {
             self.api_closed_at = Some(now);
         }
         // Forget when we first saw a member that fails to respond. It may be restarting, and with
@@ -189,7 +183,7 @@ impl Warmup {
         let known_start = start_from_name.or(start_from_process);
         let mut start = known_start.map_or(first_seen, |start| start.min(first_seen));
 
-        if local.is_some_and(|local| !local.api.is_closed())
+        if local.is_some_and(|local| local.is_api_open)
             && let Some(closed_at) = self.api_closed_at
         {
             start = start.max(closed_at);
@@ -217,10 +211,22 @@ mod tests {
     const START: f64 = 1_469_918_176.385;
 
     /// Polls one member some seconds after [`START`]. With `api`, it counts as the local member.
+    /// The port of an API that does not respond is closed.
     fn poll(warmup: &mut Warmup, seconds: f64, name: &str, api: Option<Api>) -> String {
+        let is_api_open = !matches!(api, Some(Api::Silent | Api::NotFound));
+        poll_with(warmup, seconds, name, api, is_api_open)
+    }
+
+    fn poll_with(
+        warmup: &mut Warmup,
+        seconds: f64,
+        name: &str,
+        api: Option<Api>,
+        is_api_open: bool,
+    ) -> String {
         let member = &members(1)[0];
         let alive = Alive::from([(member.address, name.into())]);
-        let local = api.map(|api| Local { address: member.address, api, age: None });
+        let local = api.map(|api| Local { address: member.address, api, is_api_open, age: None });
         let timers = Timers { settle: Duration::from_secs(10), start_delay: Duration::ZERO };
         let pending = warmup.pending(START + seconds, &[(member, &alive)], local.as_ref(), timers);
         pending.iter().map(|it| it.text.replace("machine1's Alertmanager ", "")).collect()
@@ -264,5 +270,14 @@ mod tests {
         poll(warmup, 30.0, ULID, Some(Api::Silent));
         let pending = poll(warmup, 70.5, ULID, Some(Api::Ready));
         assert_eq!(pending, "needs another 20 s for Prometheus to resend");
+    }
+
+    #[test]
+    fn slow_reply_does_not_restart_the_resend_interval() {
+        for api in [Api::Silent, Api::NotFound] {
+            let warmup = &mut Warmup::new(Duration::from_secs(60));
+            poll_with(warmup, 30.0, ULID, Some(api), true);
+            assert_eq!(poll(warmup, 61.0, ULID, Some(Api::Ready)), "", "{api:?}");
+        }
     }
 }

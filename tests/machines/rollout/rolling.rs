@@ -162,6 +162,23 @@ fn alert_resend_counts_from_the_start_of_the_youngest_member() {
     assert!(restarted.elapsed() >= seconds(20), "{:?}", restarted.elapsed());
     // It does not count from the start of the command.
     wait("15");
+
+    // Nor does it count from a slow reply of the local API. Both members are older than 20 s.
+    let (seconds_left, _) = wait_for("a poll after the stall", seconds(120), || {
+        all[0].process().signal(Signal::SIGSTOP);
+        let output = scope(|scope| {
+            let options = ["--cluster", "--alert-resend", "86400", "--timeout", "6"];
+            let tunnel = &tunnels[0];
+            let wait = scope.spawn(move || tunnel.hushwire("wait", &options));
+            sleep(seconds(3));
+            all[0].process().signal(Signal::SIGCONT);
+            wait.join().expect("the command has run")
+        });
+        let said = String::from_utf8_lossy(&output.stderr);
+        let (_, rest) = said.split_once("machine1's Alertmanager needs another ")?;
+        rest.split(' ').next()?.parse::<u32>().ok()
+    });
+    assert!(seconds_left <= 86_400 - 20, "{seconds_left}");
 }
 
 #[test]
