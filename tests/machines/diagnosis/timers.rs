@@ -1,5 +1,7 @@
 //! `doctor` warns of a flag that overrides the launcher's timer with Alertmanager's default.
 
+use std::process::Output;
+
 use super::paging::warned;
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION};
 use crate::support::doctor::{assert_says, gossip_flows};
@@ -22,12 +24,17 @@ fn launch<'lab>(tunnel: &Tunnel<'lab>, options: &[&str], flags: &str) -> Alertma
     )
 }
 
-/// Returns what `doctor` says in a sidecar, which cannot see Alertmanager's process.
-fn said_in_pod(tunnel: &Tunnel<'_>) -> String {
+/// Runs a command as in a sidecar, which cannot see Alertmanager's process.
+fn in_pod(tunnel: &Tunnel<'_>, arguments: &[&str]) -> Output {
     let config = tunnel.config_path().display().to_string();
     let pod = ["--pid", "--fork", "--mount-proc", "env", "KUBERNETES_SERVICE_HOST=127.0.0.1"];
-    let command = [&pod[..], &[HUSHWIRE, "doctor", "--config", &config]].concat();
-    let doctor = || String::from_utf8(tunnel.machine().attempt("unshare", &command).stdout).ok();
+    let command = [&pod[..], &[HUSHWIRE], arguments, &["--config", &config]].concat();
+    tunnel.machine().attempt("unshare", &command)
+}
+
+/// Returns what `doctor` says in a sidecar.
+fn said_in_pod(tunnel: &Tunnel<'_>) -> String {
+    let doctor = || String::from_utf8(in_pod(tunnel, &["doctor"]).stdout).ok();
     wait_for("the API", seconds(60), || doctor().filter(|said| said.contains("✓ version"))).0
 }
 
@@ -55,6 +62,19 @@ fn flag_that_repeats_a_default_is_named_until_it_is_removed() {
     gossip_flows(&pair);
     let said = said_in_pod(&tunnels[0]);
     assert!(!said.contains("\n  ! ") && !said.contains("not visible"), "{said}");
+}
+
+#[test]
+fn wait_in_a_pod_reads_the_timers_from_the_api() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
+    let slow = "--cluster.gossip-interval=1h --cluster.settle-timeout=24h";
+    let _members = [launch(&tunnels[0], &[], slow), launch(&tunnels[1], &[], "")];
+    wait_for("a day of settling", seconds(60), || {
+        let output = in_pod(&tunnels[0], &["wait", "--cluster", "--timeout", "1"]);
+        let said = String::from_utf8_lossy(&output.stderr);
+        said.contains("machine2's Alertmanager may be settling for another 86").then_some(())
+    });
 }
 
 #[test]
