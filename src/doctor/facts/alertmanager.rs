@@ -180,6 +180,8 @@ pub(crate) struct Metrics {
     /// The failed notification requests, for each integration that has any.
     pub(crate) failed_requests: BTreeMap<String, f64>,
     pub(crate) has_refused_reload: bool,
+    /// The Unix time at which it has last loaded its configuration.
+    pub(crate) loaded_at: Option<f64>,
 }
 
 /// Alertmanager's own files.
@@ -190,6 +192,9 @@ pub(crate) struct Files {
     /// The path of Alertmanager's configuration file, if the file is bind-mounted and has been
     /// replaced on the host. Alertmanager then still sees the old file.
     pub(crate) replaced_configuration: Option<PathBuf>,
+    /// The Unix time of the last change to the configuration file, including its mode and owner.
+    /// `None` if the file cannot be opened.
+    pub(crate) configuration_changed_at: Option<f64>,
     /// True if the file system of its storage has not responded.
     pub(crate) is_storage_hung: bool,
     pub(crate) is_configuration_hung: bool,

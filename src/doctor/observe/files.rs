@@ -1,10 +1,12 @@
-//! Inspects Alertmanager's own files: whether it can write its storage, and whether it still sees
-//! the host's configuration.
+//! Inspects Alertmanager's own files: whether it can write its storage, whether it still sees
+//! the host's configuration, and when that has last changed.
 //!
 //! The probe of the storage writes nothing: it asks the kernel, with Alertmanager's ids and
 //! capabilities.
 
+use std::fs::{File, Metadata};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -48,14 +50,19 @@ fn inspect(
         let path = files.storage()?;
         Some(Storage { access: access(files, &path, mounts)?, path })
     });
-    let replaced = with_timeout(files, mounts, |files, mounts| {
-        files.configuration().filter(|path| is_replaced(files, path, mounts))
+    let configuration = with_timeout(files, mounts, |files, mounts| {
+        let path = files.configuration()?;
+        Some((changed_at(files, &path), is_replaced(files, &path, mounts).then_some(path)))
     });
+    let is_configuration_hung = configuration.is_none();
+    let (configuration_changed_at, replaced_configuration) =
+        configuration.flatten().unwrap_or_default();
     Files {
         is_storage_hung: storage.is_none(),
-        is_configuration_hung: replaced.is_none(),
+        is_configuration_hung,
         storage: storage.flatten(),
-        replaced_configuration: replaced.flatten(),
+        replaced_configuration,
+        configuration_changed_at,
     }
 }
 
@@ -140,6 +147,17 @@ fn describe_denial(member: Process, path: &Path, mounts: &[Mount]) -> Option<Acc
         None => Some(path),
     };
     Some(Access::DeniedToUser { uid, on_host })
+}
+
+/// Returns the Unix time of the last change to one of the member's files.
+///
+/// This is the ctime. Unlike the mtime, it follows a chmod, and `cp -p` cannot set it back.
+fn changed_at(files: &MemberFiles, path: &Path) -> Option<f64> {
+    let ctime = |file: Metadata| file.ctime() as f64 + file.ctime_nsec() as f64 / 1e9;
+    let file = File::from(files.open(path)?).metadata().ok()?;
+    // The path may be a symbolic link that now points to an older file.
+    let link = files.member.locate(path).symlink_metadata();
+    Some(ctime(file).max(link.map_or(0.0, ctime)))
 }
 
 /// Returns true if the member still sees an old file at this path.

@@ -313,6 +313,8 @@ container_files() {
   returns_after_sighup
 
   type_in 'echo "# An edit in place." >>alertmanager.yml'
+  waits_for_offer 'next start:  unknown: whether its configuration loads (the file'
+  type_in 'curl -fsS -X POST localhost:9093/-/reload'
   waits_for_offer 'next start:  no risk found'
   said '✓ it can write its storage'
   has_not_said 'was replaced' 'restart policy' 'stop signal'

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal;
 
@@ -193,6 +194,28 @@ fn refused_reload_is_a_risk_until_the_file_is_corrected() {
     assert_says(&said, "! it refused its configuration at the last reload");
     reload(CONFIGURATION);
     summarized(&tunnels[0], NEXT_START, "unknown: its restart policy");
+}
+
+#[test]
+fn changed_file_makes_the_next_start_unknown_until_a_reload() {
+    let lab = Lab::new(2);
+    let (tunnels, mut members) = healthy(&lab, &identities(2));
+    let path = members[0].config_path();
+    let is_unchanged = || {
+        let said = String::from_utf8(tunnels[0].hushwire("doctor", &[]).stdout).expect("text");
+        (answer(&said, NEXT_START) == "unknown: its restart policy").then_some(())
+    };
+    wait_for("an unchanged file", seconds(60), is_unchanged);
+
+    let edit = || fs::write(&path, format!("{CONFIGURATION}\n# An edit.\n"));
+    let chmod = || fs::set_permissions(&path, fs::Permissions::from_mode(0o600));
+    for change in [&edit as &dyn Fn() -> _, &chmod] {
+        change().expect("cannot change the file");
+        let said = summarized(&tunnels[0], NEXT_START, "the file has changed since its last load");
+        assert!(!said.contains("Next start"), "{said}");
+        members[0].process().signal(Signal::SIGHUP);
+        wait_for("the reload", seconds(60), is_unchanged);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::super::check::Check;
 use crate::deployment::Deployment;
-use crate::doctor::facts::alertmanager::{Access, Files, Member};
+use crate::doctor::facts::alertmanager::{Access, Files, Member, Metrics};
 use crate::doctor::facts::startup::{OwnedContainer, Startup, Unit};
 use crate::doctor::facts::{Facts, Observations};
 use crate::text;
@@ -32,12 +32,16 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
         unknown_items.push("whether its storage persists");
     }
 
-    let has_metrics = listening
-        .is_some_and(|listening| listening.api.as_ref().is_ok_and(|api| api.metrics.is_ok()));
+    let metrics =
+        listening.and_then(|listening| listening.api.as_ref().ok()?.metrics.as_ref().ok());
     let may_load_other_config =
         |files: &Files| files.replaced_configuration.is_some() || files.is_configuration_hung;
-    if !has_metrics || files.is_some_and(may_load_other_config) {
+    if metrics.is_none() || files.is_some_and(may_load_other_config) {
         unknown_items.push("whether its configuration loads");
+    } else if files.zip(metrics).is_some_and(|(files, metrics)| has_untried_change(files, metrics))
+    {
+        unknown_items
+            .push("whether its configuration loads (the file has changed since its last load)");
     }
 
     match (risks.join("; "), text::list(&unknown_items)) {
@@ -109,6 +113,13 @@ fn has_unchecked_volumes(facts: &Facts, seen: &Observations) -> bool {
     is_in_container && seen.containers.member().is_none()
 }
 
+/// Returns true if the configuration file has changed since Alertmanager has loaded it. A change
+/// that Alertmanager has refused does not count, because that is already reported as a risk.
+fn has_untried_change(files: &Files, metrics: &Metrics) -> bool {
+    let times = files.configuration_changed_at.zip(metrics.loaded_at);
+    !metrics.has_refused_reload && times.is_some_and(|(changed, loaded)| changed > loaded)
+}
+
 fn is_storage_checked(files: &Files) -> bool {
     files.storage.as_ref().is_some_and(|storage| !matches!(storage.access, Access::Unknown))
 }
@@ -163,6 +174,26 @@ mod tests {
         ];
         for (change, unknown) in cases {
             assert_eq!(answer(change), format!("unknown: {unknown}"));
+        }
+    }
+
+    #[test]
+    fn file_that_has_changed_since_its_load_is_unknown_without_a_warning() {
+        let with = |changed_at, loaded_at| {
+            let findings = after(|scene| {
+                scene.listening().files.configuration_changed_at = changed_at;
+                scene.metrics().loaded_at = loaded_at;
+            });
+            findings.are(&[]).summary.next_start
+        };
+        assert_eq!(
+            with(Some(10.5), Some(10.25)),
+            "unknown: whether its configuration loads (the file has changed since its last load)"
+        );
+        for (changed_at, loaded_at) in
+            [(Some(10.25), Some(10.5)), (Some(10.5), None), (None, Some(10.5))]
+        {
+            assert_eq!(with(changed_at, loaded_at), "no risk found");
         }
     }
 
