@@ -45,9 +45,17 @@ impl OwnedContainer {
         self.details.restart_policy() == "always"
     }
 
-    /// Returns true if Docker or podman restarts the container after a crash, even after a reload
-    /// by SIGHUP.
+    /// Returns true if the container has the settings for a restart after a crash.
+    ///
+    /// With Docker, they also hold after a reload by SIGHUP. With podman, that depends on its
+    /// version, and no setting helps.
     pub(crate) fn restarts(&self) -> bool {
-        self.details.has_restart_policy() && (self.is_podman || self.details.has_stop_signal())
+        let details = &self.details;
+        let survives_sighup = details.has_stop_signal() && !self.is_unless_stopped();
+        details.has_restart_policy() && (self.is_podman || survives_sighup)
+    }
+
+    pub(crate) fn is_unless_stopped(&self) -> bool {
+        self.details.restart_policy() == "unless-stopped"
     }
 }

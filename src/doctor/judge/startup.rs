@@ -2,7 +2,6 @@
 
 use super::check::Check;
 use crate::cause::Cause;
-use crate::container::engine::Details;
 use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
 use crate::text::{self, shell};
 
@@ -29,24 +28,9 @@ fn started_by_unit(container: &OwnedContainer, unit: &Unit) -> Vec<Check> {
     // a crash.
     let details = &container.details;
     if unit.restarts == Some(false) && details.has_restart_policy() && !container.restarts() {
-        let event = "a crash that follows a reload by SIGHUP";
-        let message = format!(
-            "container {} has no stop signal, and {} does not restart it, so it can stay down after {event}",
-            details.name(),
-            shell::quote(&unit.name)
-        );
-        let fix = format!(
-            "set this where it is created, and deploy it again, one machine at a time:\n    {}",
-            stop_signal_line(details)
-        );
-        let risk = format!("its container can stay down after {event}");
-        checks.push(Check::note(message).with_fix(fix).with_risk(risk));
+        checks.extend(restart_policy(container));
     }
     checks
-}
-
-fn stop_signal_line(details: &Details) -> &'static str {
-    if details.service().is_some() { "stop_signal: SIGTERM" } else { "--stop-signal SIGTERM" }
 }
 
 fn disabled_unit(unit: &Unit) -> Option<Check> {
@@ -63,17 +47,19 @@ fn disabled_unit(unit: &Unit) -> Option<Check> {
     Some(Check::warning(Cause::MemberNotEnabled, &name).with_fix(fix).with_risk(risk))
 }
 
-/// Checks a container that only Docker or podman would restart.
+/// Checks a container that only Docker or podman would restart after a crash.
 ///
 /// Docker treats a reload by `docker kill --signal HUP` as a manual stop. Afterwards, only `always`
-/// starts the container at a boot, and only a container with a stop signal is restarted after a
-/// crash.
+/// starts the container at a boot. A restart after a crash then needs a stop signal, and a policy
+/// other than `unless-stopped`.
 fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     let details = &container.details;
     let is_compose = details.service().is_some();
+    // Another check reports a unit that is not enabled.
+    let starts_at_boot = container.starts_at_boot() || container.unit.is_some();
     let mut problems = Vec::new();
     let mut lines = Vec::new();
-    if !container.starts_at_boot() {
+    if !starts_at_boot || container.is_unless_stopped() {
         problems.push(match details.has_restart_policy() {
             true => format!("the restart policy {}", details.restart_policy().escape_debug()),
             false => "no restart policy".to_owned(),
@@ -82,10 +68,10 @@ fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     }
     if !container.is_podman && !details.has_stop_signal() {
         problems.push("no stop signal".to_owned());
-        lines.push(stop_signal_line(details));
+        lines.push(if is_compose { "stop_signal: SIGTERM" } else { "--stop-signal SIGTERM" });
     }
 
-    let event = match (container.restarts(), container.starts_at_boot()) {
+    let event = match (container.restarts(), starts_at_boot) {
         (true, true) => return None,
         (true, false) => "a reboot",
         (false, true) => "a crash that follows a reload by SIGHUP",
@@ -98,10 +84,12 @@ fn restart_policy(container: &OwnedContainer) -> Option<Check> {
     );
     let deploy =
         format!("and deploy it again, one machine at a time:\n    {}", lines.join("\n    "));
+    let warning = Check::warning(Cause::NotRestarted, &message)
+        .with_risk(format!("its container can stay down after {event}"));
     Some(if is_compose {
-        Check::warning(Cause::NotRestarted, &message)
-            .with_fix(format!("set this for its service in the Compose file, {deploy}"))
-            .with_risk(format!("its container can stay down after {event}"))
+        warning.with_fix(format!("set this for its service in the Compose file, {deploy}"))
+    } else if container.unit.is_some() {
+        warning.with_fix(format!("set this where it is created, {deploy}"))
     } else {
         // A script or a tool that we cannot see may restart it.
         Check::note(message).with_fix(format!(
@@ -136,7 +124,7 @@ mod tests {
         with("always", "SIGINT").passes("");
         with("unless-stopped", "SIGTERM")
             .warns(Cause::NotRestarted, "\n    restart: always\n(")
-            .says("after a reboot");
+            .says("after a crash or a reboot");
         with("on-failure", "SIGTERM")
             .warns(Cause::NotRestarted, "has the restart policy on-failure");
         with("always", "").warns(Cause::NotRestarted, "time:\n    stop_signal: SIGTERM\n(");
@@ -153,7 +141,16 @@ mod tests {
     #[test]
     fn unit_that_only_starts_compose_leaves_a_crash_to_docker() {
         let oneshot = || Some(Unit { restarts: Some(false), ..unit(Boot::Starts) });
-        container("always", "", compose(), oneshot()).notes("\n    stop_signal: SIGTERM");
+        let with = |policy, signal, labels, line| {
+            let findings = container(policy, signal, labels, oneshot());
+            let summary = findings.warns(Cause::NotRestarted, line).summary;
+            let risk = "its container can stay down after a crash that follows a reload by SIGHUP";
+            assert_eq!(summary.next_start.split(';').next(), Some(risk));
+        };
+        with("always", "", compose(), "time:\n    stop_signal: SIGTERM\n(");
+        with("unless-stopped", "SIGTERM", compose(), "time:\n    restart: always\n(");
+        with("unless-stopped", "SIGTERM", json!({}), "time:\n    --restart always\n(");
+        container("on-failure", "SIGTERM", compose(), oneshot()).passes("");
         container("always", "SIGTERM", compose(), oneshot()).passes("").omits("stop signal");
     }
 
