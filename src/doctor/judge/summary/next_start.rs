@@ -92,6 +92,12 @@ fn restart_by_unit(unit: &Unit) -> Restart {
 fn restart_of_container(container: &OwnedContainer) -> Restart {
     let details = &container.details;
     match &container.unit {
+        // podman 5.8 ignores the restart policy after a reload by SIGHUP; older versions obey it.
+        Some(unit)
+            if unit.restarts != Some(true) && container.is_podman && container.restarts() =>
+        {
+            Restart::Unknown
+        }
         Some(_) if container.restarts() => Restart::NothingToAdd,
         Some(unit) if unit.restarts == Some(false) && details.has_restart_policy() => {
             Restart::NothingToAdd
@@ -195,6 +201,19 @@ mod tests {
         {
             assert_eq!(with(changed_at, loaded_at), "no risk found");
         }
+    }
+
+    #[test]
+    fn only_a_unit_is_trusted_to_restart_a_container_of_podman() {
+        let below = |restarts| {
+            answer(|scene| {
+                in_container(scene, json!({}), true);
+                let Startup::Container(container) = &mut scene.seen.startup else { panic!() };
+                container.unit = Some(Unit { restarts: Some(restarts), ..unit(Boot::Starts) });
+            })
+        };
+        assert_eq!(below(true), "no risk found");
+        assert_eq!(below(false), "unknown: its restart policy");
     }
 
     #[test]
