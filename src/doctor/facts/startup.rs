@@ -15,6 +15,8 @@ pub(crate) struct OwnedContainer {
     pub(crate) details: Details,
     /// The systemd unit that starts it.
     pub(crate) unit: Option<Unit>,
+    /// Docker's own unit, if Docker runs but would not start at the next boot.
+    pub(crate) disabled_docker: Option<Unit>,
     /// True for podman, which has no daemon that would start the container at boot.
     pub(crate) is_podman: bool,
 }

@@ -9,11 +9,15 @@ pub(super) fn checks(startup: &Startup) -> Vec<Check> {
     match startup {
         Startup::Unknown => Vec::new(),
         Startup::Service(unit) => disabled_unit(unit).into_iter().collect(),
-        Startup::Container(container) => match &container.unit {
-            _ if container.details.is_orchestrated() => Vec::new(),
-            Some(unit) => started_by_unit(container, unit),
-            None => restart_policy(container).into_iter().collect(),
-        },
+        Startup::Container(container) => {
+            let mut checks = match &container.unit {
+                _ if container.details.is_orchestrated() => Vec::new(),
+                Some(unit) => started_by_unit(container, unit),
+                None => restart_policy(container).into_iter().collect(),
+            };
+            checks.extend(container.disabled_docker.as_ref().and_then(disabled_unit));
+            checks
+        }
     }
 }
 
@@ -104,13 +108,14 @@ mod tests {
 
     use super::super::scene::{Findings, after, details, unit};
     use super::*;
+    use crate::doctor::finding::Verdict::Warning;
 
     fn container(policy: &str, signal: &str, labels: Value, unit: Option<Unit>) -> Findings {
         let details = details(json!({
             "Config": {"StopSignal": signal, "Labels": labels},
             "HostConfig": {"RestartPolicy": {"Name": policy}},
         }));
-        let container = OwnedContainer { details, unit, is_podman: false };
+        let container = OwnedContainer { details, unit, disabled_docker: None, is_podman: false };
         after(|scene| scene.seen.startup = Startup::Container(Box::new(container)))
     }
 
@@ -157,6 +162,26 @@ mod tests {
     #[test]
     fn container_with_an_unknown_owner_gets_only_a_note() {
         container("no", "", json!({}), None).notes("--restart always\n    --stop-signal SIGTERM");
+    }
+
+    #[test]
+    fn disabled_docker_hides_no_other_warning() {
+        let with = |policy| {
+            let container = OwnedContainer {
+                details: details(json!({"HostConfig": {"RestartPolicy": {"Name": policy}}})),
+                unit: None,
+                disabled_docker: Some(Unit {
+                    name: "docker.service".into(),
+                    ..unit(Boot::Disabled)
+                }),
+                is_podman: false,
+            };
+            after(|scene| scene.seen.startup = Startup::Container(Box::new(container)))
+        };
+        let findings =
+            with("always").warns(Cause::MemberNotEnabled, "`systemctl enable docker.service`");
+        assert!(findings.summary.next_start.starts_with("docker.service is not enabled"));
+        with("no").are(&[Warning(Cause::NotRestarted), Warning(Cause::MemberNotEnabled)]);
     }
 
     #[test]

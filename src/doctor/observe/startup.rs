@@ -17,6 +17,9 @@ const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "UpheldBy", "BoundBy", 
 const WRAPPERS: [&str; 7] = ["hushwire", "sh", "bash", "dash", "sudo", "su", "runuser"];
 const CONTAINER_CLIENTS: [&str; 4] = ["docker", "docker-compose", "podman", "podman-compose"];
 
+/// A function that returns the properties of the units with these names.
+type Show<'a> = &'a dyn Fn(&[&str]) -> Vec<Settings>;
+
 pub(super) fn inspect(config: &Config, member: Process) -> Startup {
     let found = match member.other_container() {
         Some((engine, id)) => container_startup(config, &id, engine == "podman"),
@@ -31,27 +34,53 @@ fn service_startup(member: Process) -> Option<Startup> {
     let is_wrapper = |parent: &Process| WRAPPERS.contains(&parent.name().as_str());
     let mut chain = successors(Some(member), |child| child.parent().filter(is_wrapper));
 
-    let unit = describe(&properties)?;
+    let unit = describe(&properties, &show)?;
     let restarts = unit.restarts.filter(|_| chain.any(|process| process == main));
     Some(Startup::Service(Unit { restarts, ..unit }))
 }
 
 fn container_startup(config: &Config, id: &str, is_podman: bool) -> Option<Startup> {
     let details = Docker::new(&config.docker_socket, engine::LIMIT).ok()?.details(id).ok()??;
-    let mut container = OwnedContainer { details, unit: None, is_podman };
+    let disabled_docker = if is_podman { None } else { find_disabled_docker(false, &show) };
+    let mut container = OwnedContainer { details, unit: None, disabled_docker, is_podman };
 
     // Skip the slow search for a unit if Docker itself starts the container at boot and restarts
     // it.
-    let needs_owner = is_podman || !container.starts_at_boot() || !container.restarts();
+    let needs_owner = is_podman
+        || container.disabled_docker.is_some()
+        || !container.starts_at_boot()
+        || !container.restarts();
     if needs_owner && !container.details.is_orchestrated() {
-        container.unit = owning_unit(&container.details).as_ref().and_then(describe);
+        container.unit = owning_unit(&container.details).and_then(|unit| describe(&unit, &show));
+    }
+    if container.unit.as_ref().is_some_and(|unit| unit.boot == Boot::Starts) {
+        container.disabled_docker =
+            container.disabled_docker.and_then(|_| find_disabled_docker(true, &show));
     }
     Some(Startup::Container(Box::new(container)))
 }
 
+/// Returns Docker's unit if Docker runs, but would not start at the next boot.
+///
+/// Docker's socket starts Docker only when a client connects. So the socket counts only with
+/// `has_client`, when a unit starts the container at boot.
+fn find_disabled_docker(has_client: bool, show: Show<'_>) -> Option<Unit> {
+    let is_socket = |unit: &Settings| unit.value("Id").is_some_and(|id| id.ends_with(".socket"));
+    let show = |names: &[&str]| {
+        let mut units = show(names);
+        units.retain(|unit| has_client || !is_socket(unit));
+        units
+    };
+    let docker = show(&["docker.service"]).pop().filter(is_active)?;
+    describe(&docker, &show).filter(|unit| unit.boot != Boot::Starts)
+}
+
+fn is_active(unit: &Settings) -> bool {
+    unit.value("ActiveState") == Some("active")
+}
+
 /// Returns the properties of the active unit that starts a container.
 fn owning_unit(container: &Details) -> Option<Settings> {
-    let is_active = |unit: &Settings| unit.value("ActiveState") == Some("active");
     if let Some(unit) =
         container.podman_unit().and_then(|name| show(&[name]).pop()).filter(is_active)
     {
@@ -101,9 +130,9 @@ fn system_unit(process: Process) -> Option<String> {
     process.unit().filter(|name| !name.starts_with("user@"))
 }
 
-fn describe(unit: &Settings) -> Option<Unit> {
+fn describe(unit: &Settings, show: Show<'_>) -> Option<Unit> {
     let boot = match unit.value("UnitFileState") {
-        _ if starts_at_boot(unit, &show) => Boot::Starts,
+        _ if starts_at_boot(unit, show) => Boot::Starts,
         Some("disabled" | "enabled-runtime" | "linked" | "indirect") => Boot::Disabled,
         _ => Boot::NotInstalled,
     };
@@ -116,7 +145,7 @@ fn describe(unit: &Settings) -> Option<Unit> {
 }
 
 /// Returns true if a unit is enabled, or is pulled in by a unit that starts at boot.
-fn starts_at_boot(unit: &Settings, show: &dyn Fn(&[&str]) -> Vec<Settings>) -> bool {
+fn starts_at_boot(unit: &Settings, show: Show<'_>) -> bool {
     let is_enabled_or_default = |unit: &Settings| {
         unit.value("UnitFileState") == Some("enabled")
             || unit.words("Names").iter().any(|name| name == "default.target")
@@ -194,6 +223,31 @@ mod tests {
                 expected,
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn socket_starts_docker_at_boot_only_for_a_client() {
+        for (properties, has_client, expected) in [
+            ("UnitFileState=enabled", false, false),
+            ("UnitFileState=disabled", true, true),
+            ("UnitFileState=disabled\nTriggeredBy=docker.socket", false, true),
+            ("UnitFileState=disabled\nTriggeredBy=docker.socket", true, false),
+            ("UnitFileState=disabled\nRequiredBy=stack.service", false, false),
+            ("UnitFileState=disabled\nWantedBy=idle.service", false, true),
+        ] {
+            let unit = |name: &&str| {
+                let rest = match *name {
+                    "docker.service" => properties,
+                    "idle.service" => "UnitFileState=disabled",
+                    _ => "UnitFileState=enabled",
+                };
+                Settings::parse_properties(&format!(
+                    "Id={name}\nActiveState=active\nRestart=always\n{rest}"
+                ))
+            };
+            let found = find_disabled_docker(has_client, &|names| names.iter().map(unit).collect());
+            assert_eq!(found.is_some(), expected, "{properties}, {has_client}");
         }
     }
 

@@ -302,9 +302,14 @@ container_files() {
   succeeds hushwire attach docker:alertmanager
   sed 's/restart: always/restart: unless-stopped/; /stop_signal/d' config/docker/compose.yml | deploy
   is_whole_within 60
-  waits_for_offer '! container alertmanager has the restart policy unless-stopped'
+  # Docker's socket alone does not start the container at boot.
+  succeeds systemctl disable docker.service
+  succeeds systemctl enable docker.socket
+  waits_for_offer '! its unit docker.service is not enabled'
+  said '! container alertmanager has the restart policy unless-stopped'
   said 'and no stop signal'
   said 'next start: its container can stay down after a crash or a reboot'
+  succeeds systemctl enable docker.service
   # The upgrade page's steps also help after a reload.
   succeeds docker kill --signal HUP alertmanager
   guide_block block:restart-settings >"$work/settings"

@@ -145,7 +145,12 @@ mod tests {
 
     fn in_container(scene: &mut Scene, changes: serde_json::Value, is_podman: bool) {
         scene.container();
-        let container = OwnedContainer { details: details(changes), unit: None, is_podman };
+        let container = OwnedContainer {
+            details: details(changes),
+            unit: None,
+            disabled_docker: None,
+            is_podman,
+        };
         scene.seen.startup = Startup::Container(Box::new(container));
     }
 
@@ -233,6 +238,7 @@ mod tests {
                     scene.seen.startup = Startup::Container(Box::new(OwnedContainer {
                         details: details(json!({"Config": {"StopSignal": ""}})),
                         unit: Some(Unit { restarts: Some(false), ..unit(Boot::Starts) }),
+                        disabled_docker: None,
                         is_podman: false,
                     }))
                 },
