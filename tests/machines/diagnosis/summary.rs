@@ -163,7 +163,7 @@ fn members_are_counted_after_a_cut_and_while_hushwire_is_stopped() {
     tunnels[1].terminate();
     let said =
         summarized(&tunnels[0], MEMBERS, "1 of 2; machine2 is missing, so alerts can page twice");
-    assert_says(&answer(&said, ENCRYPTED), "yes");
+    assert_says(&answer(&said, ENCRYPTED), "yes for the listed members; the missing ones");
     let said = summarized(&tunnels[1], MEMBERS, "so alerts can page twice");
     assert_eq!(answer(&said, ENCRYPTED), "unknown; hushwire is not running");
 

@@ -3,7 +3,7 @@
 //! `no` needs evidence of a member that gossips outside the overlay without TLS or a proxy. `yes`
 //! needs evidence that this member, and each member that it lists, gossips only on the overlay.
 
-use super::LocalMember;
+use super::{LocalMember, members};
 use crate::config::Peer;
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::{Alertmanager, Member, Stray, StrayState, StrictRule};
@@ -30,6 +30,13 @@ pub(super) fn answer(
     match verify(facts, config, seen, local) {
         Err(No(reason)) => format!("no; {reason}"),
         Err(Unknown(reason)) => format!("unknown; {reason}"),
+        // The missing members may gossip in plaintext among themselves, which `strict` on this
+        // machine cannot block.
+        Ok(())
+            if local.as_ref().is_ok_and(|local| members::is_any_missing(config, seen, local)) =>
+        {
+            "yes for the listed members; the missing ones were not checked".to_owned()
+        }
         Ok(()) => match &seen.alertmanager.strict {
             strict if strict.covers_member() => "yes, and `strict` blocks plaintext",
             strict => match (&strict.rule, &strict.owner) {
@@ -386,14 +393,17 @@ mod tests {
     }
 
     #[test]
-    fn peer_that_is_no_longer_listed_needs_no_report() {
-        assert_answer(
-            |scene| {
-                scene.cut_tunnel();
-                scene.member().member_list = listed(&["10.99.0.1:9094"]);
-            },
-            "yes",
-        );
+    fn yes_excludes_a_missing_member() {
+        // A stale entry can make the count look complete.
+        for list in [&["10.99.0.1:9094"][..], &["10.99.0.1:9094"; 2]] {
+            assert_answer(
+                |scene| {
+                    scene.cut_tunnel();
+                    scene.member().member_list = listed(list);
+                },
+                "yes for the listed members; the missing ones were not checked",
+            );
+        }
     }
 
     #[test]

@@ -39,6 +39,15 @@ pub(super) fn answer(
     answer
 }
 
+/// Returns true if Alertmanager does not list a member of the configuration.
+pub(super) fn is_any_missing(
+    config: &Config,
+    seen: &Observations,
+    local: &LocalMember<'_>,
+) -> bool {
+    missing_members_problem(config, seen, local, local.addresses().count()).is_some()
+}
+
 /// Returns a clause that names the missing members. The clause gives only their number if the
 /// member list has addresses outside the overlay that cannot be matched to peers.
 fn missing_members_problem(
