@@ -203,7 +203,8 @@ fn check_listed_peers(
             }
             None => {
                 return Err(Unknown(format!(
-                    "{name} has not reported how it gossips; run this there too"
+                    "{name} has not reported in time how it gossips; its link is slow or lossy, or \
+                     it runs another WireGuard"
                 )));
             }
             Some(report) if !report.attached => {
@@ -211,7 +212,7 @@ fn check_listed_peers(
             }
             Some(report) if !reports_open_ports(&report.version) => {
                 return Err(Unknown(format!(
-                    "{name} runs a hushwire before 0.8; run this there too"
+                    "{name} runs a hushwire before 0.8, which does not report how it gossips"
                 )));
             }
             Some(_) if outside.is_none() => {
@@ -362,7 +363,10 @@ mod tests {
                 "not in the file",
             ),
             (Scene::cut_tunnel, "machine2 does not answer"),
-            (|scene| scene.cluster().cluster.machines[1].report = None, "has not reported"),
+            (
+                |scene| scene.cluster().cluster.machines[1].report = None,
+                "slow or lossy, or it runs another WireGuard",
+            ),
             (|scene| scene.report().attached = false, "not up on machine2"),
             (|scene| scene.report().version = "0.7.0".into(), "before 0.8"),
             (|scene| scene.cluster().outside = None, "older than this command"),
