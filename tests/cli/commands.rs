@@ -352,6 +352,7 @@ fn doctor_without_a_file_says_where_to_get_one() {
         said.contains("copy the shared file there") && said.contains("`hushwire init`"),
         "{said}"
     );
+    assert!(said.contains("next start: unknown; "), "{said}");
 }
 
 #[test]

@@ -219,6 +219,14 @@ fn changed_file_makes_the_next_start_unknown_until_a_reload() {
 }
 
 #[test]
+fn missing_key_is_a_risk_for_the_next_start() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    fs::remove_file(tunnels[0].config_path().with_file_name("private.key")).expect("a key");
+    summarized(&tunnels[0], NEXT_START, "a restarted member runs alone");
+}
+
+#[test]
 fn marks_are_coloured_only_on_a_terminal_without_no_color() {
     let lab = Lab::new(1);
     let doctor = format!("{HUSHWIRE} doctor");

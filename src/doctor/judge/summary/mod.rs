@@ -21,10 +21,7 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
         return Summary::unknown("run this in the container");
     }
     let Some(config) = &facts.config else {
-        return Summary::unknown(match seen.host.is_unprivileged {
-            true => "this user cannot load the configuration; run this as root",
-            false => "there is no valid configuration",
-        });
+        return without_config(facts, seen);
     };
 
     let local = match config.interface.has_alertmanager {
@@ -39,6 +36,23 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
             false => next_start::without_member(checks),
         },
     }
+}
+
+/// Returns the summary if neither the file nor a last good copy can be loaded with its keys.
+fn without_config(facts: &Facts, seen: &Observations) -> Summary {
+    if seen.host.is_unprivileged {
+        return Summary::unknown("this user cannot load the configuration; run this as root");
+    }
+    let summary = Summary::unknown("there is no valid configuration");
+
+    // A missing file may only mean that hushwire is not set up here, or that --config is wrong.
+    let is_in_use = facts.status().is_some_and(|status| status.configuration.is_some());
+    if facts.errors.as_ref().is_none_or(|errors| errors.is_missing_file() && !is_in_use) {
+        return summary;
+    }
+    let next_start = "hushwire cannot start without a valid configuration and key, so a restarted \
+        member runs alone";
+    Summary { next_start: next_start.to_owned(), ..summary }
 }
 
 /// This machine's Alertmanager, on the overlay or not.

@@ -132,10 +132,13 @@ fn is_storage_checked(files: &Files) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use serde_json::json;
 
     use super::super::super::scene::{Change, Scene, after, details, unit};
     use super::*;
+    use crate::config::parser;
     use crate::doctor::facts::alertmanager::Storage;
     use crate::doctor::facts::startup::Boot;
 
@@ -219,6 +222,26 @@ mod tests {
         };
         assert_eq!(below(true), "no risk found");
         assert_eq!(below(false), "unknown: its restart policy");
+    }
+
+    #[test]
+    fn member_runs_alone_if_no_configuration_can_be_loaded() {
+        let without = |errors, change: Change| {
+            answer(|scene| {
+                change(scene);
+                scene.facts.errors = errors;
+                scene.facts.config = None;
+            })
+        };
+        let invalid = || parser::parse_for_all("[filter", Path::new("hushwire.toml")).err();
+        let missing = || parser::read(Path::new("/nonexistent/hushwire.toml")).err();
+        let alone = "so a restarted member runs alone";
+        assert!(without(invalid(), |_| ()).ends_with(alone));
+        assert!(without(invalid(), Scene::stop).ends_with(alone));
+        assert!(without(missing(), |_| ()).ends_with(alone));
+        assert!(without(missing(), Scene::stop).starts_with("unknown; "));
+        let as_user = without(invalid(), |scene| scene.seen.host.is_unprivileged = true);
+        assert!(as_user.ends_with("run this as root"));
     }
 
     #[test]
