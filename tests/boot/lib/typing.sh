@@ -91,11 +91,11 @@ shows() {
   done
 }
 
-# is_healthy BLOCK [COMMAND]: doctor has no lasting warning, and ends with that block's summary, adjusted to the number of machines.
-# It gets several tries, because a busy machine can send its report too late for one.
+# is_healthy BLOCK [COMMAND [SED]]: doctor has no lasting warning, and ends with that block's summary, adjusted to the number of
+# machines, and by SED. It gets several tries, because a busy machine can send its report too late for one.
 is_healthy() {
   local summary
-  summary=$(guide_block "$1" | sed -n "s/2 of 2/${#leaders[@]} of ${#leaders[@]}/; /^Summary/,\$p")
+  summary=$(guide_block "$1" | sed -n -e "${3-}" -e "s/2 of 2/${#leaders[@]} of ${#leaders[@]}/; /^Summary/,\$p")
   until_true 60 doctor_ends_with "$summary" "${2:-hushwire doctor}" ||
     fail "the guide shows $1, but the output is: $(<"$work/said")"
   # For some minutes after a migration, Alertmanager counts the old addresses as failed.

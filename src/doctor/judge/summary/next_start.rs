@@ -16,6 +16,8 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
     match restart(&seen.startup) {
         Restart::NothingToAdd => {}
         Restart::Risky(risk) => risks.push(risk),
+        // Kubernetes restarts every container of a StatefulSet.
+        Restart::Unknown if matches!(facts.deployment, Deployment::Pod(_)) => {}
         Restart::Unknown => unknown_items.push("its restart policy"),
     }
 
@@ -242,6 +244,19 @@ mod tests {
         assert!(without(missing(), Scene::stop).starts_with("unknown; "));
         let as_user = without(invalid(), |scene| scene.seen.host.is_unprivileged = true);
         assert!(as_user.ends_with("run this as root"));
+    }
+
+    #[test]
+    fn restart_policy_of_a_pod_is_not_in_doubt() {
+        let [.., sidecar, pod] = Deployment::all_but_hosts().map(|deployment| {
+            answer(|scene| {
+                scene.facts.deployment = deployment;
+                scene.seen.startup = Startup::Unknown;
+                scene.listening().files = Files::default();
+            })
+        });
+        assert_eq!(sidecar, "unknown: its restart policy and its storage");
+        assert_eq!(pod, "unknown: its storage");
     }
 
     #[test]
