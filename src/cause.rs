@@ -203,9 +203,10 @@ causes! {
             + ", and {detail} can still connect",
         fix: "run `hushwire reload`",
     }
-    Conflict = "conflict", Identified, "Configuration", EditFile {
+    Conflict = "conflict", Identified, "Configuration" {
+        // The message includes the fix.
         message: "{detail}",
-        fix: "`hushwire check` warns of such conflicts before a start or reload",
+        fix: "",
     }
     NoFallback = "no_fallback", Identified, "Configuration", ReadLog {
         message: "{detail}",
@@ -613,9 +614,10 @@ causes! {
         message: "{detail}",
         fix: "`hushwire attach docker:NAME` installs it",
     }
-    NoContainer = "no_container", Identified, "Configuration", EditFile {
+    NoContainer = "no_container", Identified, "Configuration" {
+        // The message includes the fix.
         message: "{detail}",
-        fix: "`hushwire check` warns of such conflicts before a start or reload",
+        fix: "",
     }
     ReloadDelayed = "reload_delayed", Identified, "Configuration" {
         message: "{detail}",

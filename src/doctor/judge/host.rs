@@ -397,6 +397,17 @@ mod tests {
     }
 
     #[test]
+    fn conflict_has_its_fix_in_the_message_alone() {
+        let message = "Docker is stopped; run `systemctl start docker`";
+        for (kind, cause) in
+            [(Kind::NoContainer, Cause::NoContainer), (Kind::Other, Cause::Conflict)]
+        {
+            after(|scene| scene.facts.conflicts.push(Warning::new(kind, message)))
+                .fails(cause, &format!("{message}\n\n("));
+        }
+    }
+
+    #[test]
     fn machine_must_keep_gossip_flowing() {
         after(|scene| scene.seen.host.table = Table::Missing)
             .fails(Cause::NoFirewallTable, "missing");
