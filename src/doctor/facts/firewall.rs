@@ -33,7 +33,10 @@ pub(crate) enum Tool {
     Ufw {
         has_deny_rules: bool,
     },
-    Firewalld,
+    /// A reload of firewalld discards the rules of podman's networks.
+    Firewalld {
+        has_podman: bool,
+    },
     /// The command, such as `iptables` or `ip6tables-legacy`.
     Iptables(String),
     Nftables,

@@ -165,9 +165,10 @@ impl Tool {
                 ufw_commands(&ufw_rule(direction, interface, port), *has_deny_rules).join("\n")
             }
             // The firewalld zone that our package ships allows only gossip and ping.
-            Self::Firewalld => {
+            Self::Firewalld { has_podman } => {
                 let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
-                format!("{add}={interface}\nfirewall-cmd --reload")
+                let podman = if *has_podman { "\npodman network reload --all" } else { "" };
+                format!("{add}={interface}\nfirewall-cmd --reload{podman}")
             }
             Self::Iptables(command) => {
                 let chain = if is_in { "INPUT -i" } else { "OUTPUT -o" };
@@ -193,7 +194,7 @@ impl Tool {
             Self::Iptables(command) => {
                 format!("{command} -I OUTPUT -p udp --dport {port} -j ACCEPT")
             }
-            Self::Firewalld | Self::Nftables => format!("udp dport {port} accept"),
+            Self::Firewalld { .. } | Self::Nftables => format!("udp dport {port} accept"),
         }
     }
 
@@ -201,7 +202,7 @@ impl Tool {
     /// whose commands do both.
     fn placement(&self, direction: Direction) -> String {
         match self {
-            Self::Ufw { .. } | Self::Firewalld => String::new(),
+            Self::Ufw { .. } | Self::Firewalld { .. } => String::new(),
             Self::Iptables(_) => ", and save your rules so that this survives a reboot".to_owned(),
             Self::Nftables => format!(", first in the {} chain of nftables", direction.hook()),
         }
@@ -248,7 +249,14 @@ mod tests {
                 Tool::Ufw { has_deny_rules: true },
                 "\nufw delete allow in on hush0\nufw prepend allow in on hush0\n",
             ),
-            (Tool::Firewalld, "--zone=hushwire --change-interface=hush0"),
+            (
+                Tool::Firewalld { has_podman: false },
+                "--zone=hushwire --change-interface=hush0\nfirewall-cmd --reload\n(",
+            ),
+            (
+                Tool::Firewalld { has_podman: true },
+                "\nfirewall-cmd --reload\npodman network reload --all\n",
+            ),
             (
                 Tool::Iptables("iptables-legacy".into()),
                 "\niptables-legacy -I INPUT -i hush0 -j ACCEPT",

@@ -122,7 +122,7 @@ fn front_end(direction: Direction) -> Option<Tool> {
     // firewalld's zones do not filter outbound packets.
     let is_active =
         direction == Direction::In && command::run("firewall-cmd", &["--state"]).is_ok();
-    is_active.then_some(Tool::Firewalld)
+    is_active.then(|| Tool::Firewalld { has_podman: !output("podman", &["--version"]).is_empty() })
 }
 
 /// Returns the firewall in a listing of iptables-save. Only INPUT or OUTPUT and the chains that it
