@@ -19,6 +19,7 @@ use hushwire::control::uapi::listen_for;
 use hushwire::overlay::{
     NetnsTarget, Overlay, Reconciler, State, install_firewall, remove_firewalls, remove_legacy,
 };
+use hushwire::sys::tun::Tun;
 use ipnet::IpNet;
 use nix::time::{ClockId, clock_gettime};
 use support::lab::with_port;
@@ -102,6 +103,24 @@ fn foreign_changes_are_corrected() {
         assert_eq!(state(&machine), declared, "{change}");
     }
     assert_eq!(apply(), 0);
+}
+
+/// node_exporter reports any other state as down.
+#[test]
+fn new_and_adopted_interfaces_are_operationally_up() {
+    for is_adopted in [false, true] {
+        let machine = Machine::new("machine");
+        let tun = is_adopted.then(|| {
+            let tun = machine.inside(|| Tun::create("hush0")).expect("cannot create a TUN");
+            machine.ip("link set hush0 up");
+            assert!(machine.ip("link show hush0").contains("state UNKNOWN"));
+            tun
+        });
+        let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, tun);
+        machine.inside(|| bring_up(&mut reconciler));
+        let link = machine.ip("link show hush0");
+        assert!(link.contains("state UP"), "adopted: {is_adopted}; {link}");
+    }
 }
 
 #[test]

@@ -182,6 +182,7 @@ impl<'k> Interface<'k> {
         if !self.is_up() {
             self.set(libc::IFF_UP, &[]).map_err(|error| self.failed_to("set it up", error))?;
         }
+        self.correct_operational_state();
         let mut rejected_ipv6 = None;
         let mut add = |network: IpNet, add: &dyn Fn() -> io::Result<()>| {
             if network.addr().is_ipv6() && rejected_ipv6.is_some() {
@@ -233,6 +234,16 @@ impl<'k> Interface<'k> {
                 Err(Error::Ipv6Disabled { interface: self.name.clone(), network })
             }
             _ => Ok(!old.is_empty()),
+        }
+    }
+
+    /// Replaces a TUN's operational state "unknown", which node_exporter reports as down.
+    fn correct_operational_state(&self) {
+        // The kernel reports "down" for an interface that was down when we read it.
+        let state = value(&self.attributes, libc::IFLA_OPERSTATE);
+        if !self.is_up() || state == Some(&[libc::IF_OPER_UNKNOWN as u8]) {
+            // Ignore errors: the state has no effect on packets.
+            let _ = self.set(0, &attribute(libc::IFLA_OPERSTATE, &[libc::IF_OPER_UP as u8]));
         }
     }
 
