@@ -316,8 +316,13 @@ fn local_address(socket: BorrowedFd<'_>) -> io::Result<SocketAddr> {
 }
 
 /// Returns true if a call has failed because this machine has no route to the destination.
+///
+/// `EADDRNOTAVAIL` means that it has no source address, as in a container with IPv6 disabled.
 pub(crate) fn is_no_route(error: &io::Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN))
+    matches!(
+        error.raw_os_error(),
+        Some(libc::ENETUNREACH | libc::EHOSTUNREACH | libc::ENETDOWN | libc::EADDRNOTAVAIL)
+    )
 }
 
 pub(super) fn set_fwmark(socket: BorrowedFd<'_>, fwmark: u32) -> io::Result<()> {

@@ -224,3 +224,15 @@ fn machine_without_a_network_blames_no_peer() {
     assert!(log.contains("no route to any peer") && !log.contains("peer down"), "{log}");
     assert!(!log.contains("waiting for peer"), "{log}");
 }
+
+/// Docker disables IPv6 in a container whose network has none.
+#[test]
+fn machine_with_ipv6_disabled_has_no_route_to_an_ipv6_endpoint() {
+    let lab = Lab::new(2);
+    lab.machine(1).sysctl("net/ipv6/conf/all/disable_ipv6", "1");
+    let identities = Identity::all(2, Family::V6, &[Family::V4]);
+    let tunnels = Tunnel::start_all(&lab, &identities);
+    wait_for("the reason", seconds(20), || {
+        (tunnels[0].peer("machine2").trouble == Some(Trouble::NoRoute)).then_some(())
+    });
+}
