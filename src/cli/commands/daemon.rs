@@ -18,8 +18,8 @@ use crate::process::LastKnownGood;
 use crate::process::unit::Unit;
 use crate::tunnel::PublicKey;
 
-/// How long to wait for a slow hushwire to respond. If hushwire hangs for longer, systemd's
-/// watchdog restarts it.
+/// How long to wait for a slow hushwire to respond. The parent replaces a hung worker well within
+/// this time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -136,9 +136,9 @@ impl ServiceManager {
         Self { socket, _directory: directory }
     }
 
-    /// Returns the variables for `WatchdogSec=10`.
+    /// Returns the variables for `WatchdogSec=60`.
     fn environment(&self) -> Vec<(&'static str, String)> {
         let socket = self.socket.display().to_string();
-        vec![("NOTIFY_SOCKET", socket), ("WATCHDOG_USEC", "10000000".to_owned())]
+        vec![("NOTIFY_SOCKET", socket), ("WATCHDOG_USEC", "60000000".to_owned())]
     }
 }

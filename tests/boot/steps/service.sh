@@ -62,6 +62,7 @@ reload_and_restart() {
 }
 
 service_accidents() {
+  printf '[Service]\nWatchdogSec=10\n' | install -D -m 644 /dev/stdin "$tree$UNITS/hushwire.service.d/watchdog.conf"
   with_current_settings
   crashes
   accident 'both killed' renewed main_pid on systemctl kill --signal KILL hushwire
@@ -74,6 +75,18 @@ service_accidents() {
   on hushwire status >/dev/null || fail 'no status without /run/wireguard'
   accident 'reload without /run/wireguard' renewed worker_pid on systemctl reload hushwire
   on test -S /run/wireguard/hush0.sock || fail 'the control socket is not there after a reload'
+}
+
+# A backup freezes the machine with its systemd, while the clock runs on.
+frozen_machine() {
+  local before
+  with_debian_member
+  before=$(main_pid)
+  echo 1 >"$group/cgroup.freeze"
+  sleep 25
+  echo 0 >"$group/cgroup.freeze"
+  is_whole_within 60
+  [[ $(main_pid) == "$before" ]] || fail 'systemd has restarted hushwire'
 }
 
 # Debian's nftables.service deletes all tables when it starts, reloads or stops. Until the table is back, Alertmanager
