@@ -19,6 +19,22 @@ host_firewalls() {
   purge
 }
 
+# The port is opened before the install, so no reload has loaded the package's zone. The runtime
+# rule stands for those of podman.
+install_under_firewalld() {
+  local rule=(firewall-cmd --zone=trusted --query-source=10.88.0.0/16)
+  succeeds systemctl start firewalld
+  add_rules_of_guide firewalld
+  succeeds "${rule[@]/query/add}"
+  install_package
+  on "${rule[@]}" >/dev/null || fail 'the install has discarded a runtime rule'
+  said "firewalld has not loaded hush0's zone"
+  succeeds sh -ec "$(grep firewalld "$work/said" | cut -d '`' -f 2)"
+  with_debian_member
+  install_package
+  has_not_said firewalld
+}
+
 # add_rules_of_guide NAME
 add_rules_of_guide() {
   grep "<!-- row:rules-$1 -->" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
