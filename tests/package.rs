@@ -23,17 +23,24 @@ allowed_ips = ['10.99.0.2']
 ";
 
 /// The root of a machine.
-struct Root(TempDir);
+struct Root {
+    directory: TempDir,
+    /// The environment of Alertmanager's unit, besides $ARGS.
+    variables: &'static [(&'static str, &'static str)],
+}
 
 impl Root {
     /// Makes the root of machine1, with Debian's Alertmanager.
     fn new() -> Self {
-        let root = Self(TempDir::new().unwrap());
+        let root = Self { directory: TempDir::new().unwrap(), variables: &[] };
         let hushwire = env!("CARGO_BIN_EXE_hushwire");
         for folder in ["bin", "run", "var/lib", "etc/hushwire", "etc/default"] {
             fs::create_dir_all(root.path(folder)).unwrap();
         }
         std::os::unix::fs::symlink(hushwire, root.path("bin/hushwire")).unwrap();
+        // Debian's awk is a link through /etc, which this root replaces.
+        let awk = fs::canonicalize("/usr/bin/awk").unwrap();
+        std::os::unix::fs::symlink(awk, root.path("bin/awk")).unwrap();
         // A file with the name of its first argument has the answer.
         root.program(
             "systemctl",
@@ -52,8 +59,40 @@ impl Root {
         root
     }
 
+    /// Makes a root whose unit has flags in further variables and files.
+    fn with_variables() -> Self {
+        let variables = &[
+            ("CLUSTER", "--log.level=warn '--cluster.listen-address' 192.0.2.1:9094"),
+            ("LISTEN", "--cluster.listen-address=192.0.2.1:9094"),
+            ("FILE", "@/etc/flags"),
+            ("STATE_DIRECTORY", "/etc"),
+            ("OTHERS", "--web.listen-address=:9093 --cluster.peer-timeout=1s --cluster.peer=a:1"),
+        ];
+        let root = Self { variables, ..Self::new() };
+        fs::copy("/bin/true", root.path("run/alertmanager")).unwrap();
+        root.write("etc/flags", "--cluster.listen-address=192.0.2.1:9094\n");
+        root.write("etc/sourced", "MORE=--cluster.listen-address=192.0.2.1:9094\n");
+        root
+    }
+
+    /// Sets the unit's `ExecStart`, and the text of the script /etc/start.
+    fn start_with(&self, command: &str, script: &str) {
+        self.program("../etc/start", script);
+        self.write("etc/unit", &format!("[Service]\nExecStart={command}\n"));
+        let program = command.split(' ').next().unwrap();
+        let shown = format!("{{ path={program} ; argv[]={} ; }}", command.replace('\'', ""));
+        let unit = "Id=a.service\nLoadState=loaded\nFragmentPath=/etc/unit";
+        self.write("show", &format!("{unit}\nExecStart={shown}"));
+    }
+
+    fn install_launch_script(&self) {
+        fs::create_dir_all(self.path("etc/systemd/hushwire")).unwrap();
+        let script = include_str!("../src/alertmanager/systemd/launch.sh");
+        self.program("../etc/systemd/hushwire/launch", script);
+    }
+
     fn path(&self, path: &str) -> PathBuf {
-        self.0.path().join(path)
+        self.directory.path().join(path)
     }
 
     fn write(&self, path: &str, text: &str) {
@@ -69,7 +108,7 @@ impl Root {
     /// Runs a shell script, for which this root has /etc, /run and /var/lib. `flags` is $ARGS, as
     /// systemd sets it.
     fn run(&self, script: &str, arguments: &[&str], flags: &str) -> Output {
-        let root = self.0.path().to_str().unwrap();
+        let root = self.directory.path().to_str().unwrap();
         let mounts =
             "for it in etc run var/lib; do mount --bind \"$ROOT/$it\" /$it || exit; done\n";
         let script = mounts.to_owned() + &script.replace("/usr/bin/hushwire", "hushwire");
@@ -77,7 +116,7 @@ impl Root {
         let mut shell = Command::new("unshare");
         shell.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "sh"]);
         shell.args(["-c", &script, "script"]).args(arguments).env_clear().env("PATH", path);
-        shell.env("ROOT", root).env("ARGS", flags);
+        shell.env("ROOT", root).env("ARGS", flags).envs(self.variables.iter().copied());
         shell.output().unwrap()
     }
 
@@ -118,6 +157,52 @@ fn cluster_of_the_operator_stays_as_it_is() {
     }
     root.write("show", "Id=a.service\nLoadState=loaded\nExecStart={ path=am ; argv[]=am --cluster.peer=a:9094 $ARGS ; }");
     assert_eq!(root.flags_after_start("--log.level=debug"), "--log.level=debug");
+}
+
+/// Each case has `ExecStart`, the script /etc/start, and whether they set a listen address.
+const INDIRECT_FLAGS: [(&str, &str, bool); 16] = [
+    ("/run/alertmanager $ARGS $CLUSTER", "", true),
+    ("/run/alertmanager $ARGS ${LISTEN}", "", true),
+    ("/run/alertmanager $ARGS $FILE", "", true),
+    ("/run/alertmanager $ARGS @${STATE_DIRECTORY}/flags", "", true),
+    ("/bin/sh -c 'exec /run/alertmanager $$ARGS \"$$LISTEN\"'", "", true),
+    ("/etc/start $ARGS", "exec /run/alertmanager --cluster.listen-address=:9094 \"$@\"", true),
+    ("/etc/start", "exec /run/alertmanager $ARGS $CLUSTER", true),
+    ("/usr/bin/nice /etc/start", ". /etc/sourced; exec /run/alertmanager $ARGS $MORE", true),
+    ("/etc/start /run/alertmanager $ARGS", "exec \"$@\" \"$LISTEN\"", true),
+    ("/run/alertmanager $ARGS $OTHERS $UNSET", "", false),
+    ("/bin/sh -c 'exec /run/alertmanager $$ARGS'", "", false),
+    ("/etc/start $ARGS", "exec /run/alertmanager \"$@\"", false),
+    ("/etc/start", "exec /run/alertmanager $ARGS $OTHERS", false),
+    ("/etc/start", "# --cluster.listen-address=\nexec /run/alertmanager $ARGS # $LISTEN", false),
+    ("/etc/start", "exec /run/alertmanager $ARGS # without --cluster.listen-address", false),
+    ("/etc/start", "exec /run/alertmanager $ARGS >/etc/flags", false),
+];
+
+#[test]
+fn listen_address_from_a_variable_or_a_script_is_not_repeated() {
+    let root = Root::with_variables();
+    for added in [FLAGS, "--cluster.listen-address="] {
+        for (command, script, has_address) in INDIRECT_FLAGS {
+            root.start_with(command, script);
+            let expected = if has_address { "-x".to_owned() } else { format!("{added} -x") };
+            assert_eq!(root.flags_after_start("-x"), expected, "{command}: {script}");
+        }
+        // The second round is without the binary.
+        root.program("hushwire.gone", "exit 127");
+        fs::rename(root.path("bin/hushwire.gone"), root.path("bin/hushwire")).unwrap();
+    }
+}
+
+#[test]
+fn script_that_calls_hushwire_gets_one_listen_address() {
+    let root = Root::with_variables();
+    root.start_with("/etc/start", "exec /run/alertmanager $(hushwire alertmanager-flags) $ARGS");
+    assert_eq!(root.flags_after_start("-x"), "-x");
+
+    root.install_launch_script();
+    root.start_with("/etc/start", "exec /etc/systemd/hushwire/launch a /run/alertmanager $ARGS");
+    assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
 }
 
 #[test]

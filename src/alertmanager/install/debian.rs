@@ -1,15 +1,18 @@
 //! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at
 //! each start.
 //!
-//! The drop-in does not change a unit that sets its own address flags. `hushwire attach` supersedes
-//! the drop-in.
+//! The drop-in does not change a unit that has address flags in `$ARGS` or `ExecStart`, or that
+//! gets a listen address from another variable or a script. `hushwire attach` supersedes the
+//! drop-in.
 
 use std::ffi::OsString;
 use std::path::Path;
 use std::{fs, io};
 
 use crate::alertmanager::flags::{Flags, LISTEN};
+use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::systemd::Service;
+use crate::alertmanager::systemd::record::LAUNCH;
 use crate::alertmanager::words;
 use crate::sys::file;
 
@@ -33,7 +36,7 @@ fn has_marker() -> bool {
 }
 
 /// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
-/// set address flags.
+/// set address flags. This process must have the unit's environment.
 pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
     if has_marker() {
         let rest = args.strip_prefix(&format!("{LISTEN}="));
@@ -44,6 +47,9 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     // If systemd does not respond, assume Debian's default command, which has no flags besides
     // `$ARGS`.
     if let Ok(service) = Service::load(UNIT) {
+        if sets_listen_address(&service.words(), args) {
+            return Ok(());
+        }
         given.extend(service.command().into_iter().map(OsString::from));
     }
     if !Flags::parse(&given).addresses().is_empty() {
@@ -56,4 +62,50 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     }
     let line = format!("ARGS=\"{} {escaped}\"\n", overlay().join(" "));
     file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
+}
+
+/// Returns true if a command gets a listen address from a variable, an `@file` or a wrapper.
+/// Alertmanager would refuse a second one.
+fn sets_listen_address(command: &[String], args: &str) -> bool {
+    let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != "ARGS").collect();
+    variables.push(("ARGS".into(), args.into()));
+    let value_of = |name: &str| {
+        let found = variables.iter().find(|(found, _)| found == name);
+        found.map(|(_, value)| value.to_string_lossy().into_owned())
+    };
+
+    let mut expanded: Vec<OsString> = Vec::new();
+    for word in command {
+        let text = expand(word, &value_of);
+        // systemd splits the value of `$NAME` into words, but not the value of `${NAME}`.
+        if word.starts_with('$') && !word.starts_with("${") {
+            expanded.extend(words::unquoted(&text).into_iter().map(OsString::from));
+        } else {
+            expanded.push(text.into());
+        }
+    }
+    if expanded.is_empty() {
+        return false;
+    }
+
+    let search_path = OsString::from(value_of("PATH").unwrap_or_default());
+    let environment = CommandEnvironment { search_path: &search_path, variables: &variables };
+    let wrapper = Invocation::parse(&expanded, &environment).wrapper;
+    // Our launch script names the flag, but replaces a listen address among its arguments.
+    Flags::parse(&expanded).value(LISTEN).is_some()
+        || wrapper.is_some_and(|wrapper| wrapper.sets_listen_address(LAUNCH))
+}
+
+/// Replaces each `$NAME` and `${NAME}` of a variable that is set. systemd or a shell may do that.
+fn expand(word: &str, value_of: &dyn Fn(&str) -> Option<String>) -> String {
+    let mut parts = word.split('$');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    // An empty part is the middle of `$$`, which systemd passes on as `$`.
+    for part in parts.filter(|part| !part.is_empty()) {
+        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let braced = part.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+        let (name, rest) = braced.unwrap_or(part.split_at(end.unwrap_or(part.len())));
+        text += &value_of(name).map_or_else(|| format!("${part}"), |value| value + rest);
+    }
+    text
 }

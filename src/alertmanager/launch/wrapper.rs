@@ -154,6 +154,14 @@ impl Wrapper {
         self.may_set_flags
     }
 
+    /// Returns true if the wrapper gives Alertmanager a listen address besides its own arguments.
+    /// The file `ignored` does not count.
+    pub(crate) fn sets_listen_address(mut self, ignored: &str) -> bool {
+        self.lines.retain(|line| !line.place.starts_with(ignored));
+        self.place_of(LISTEN).is_some()
+            || self.lines.iter().any(|line| line.has_token("alertmanager-flags".as_ref()))
+    }
+
     /// Returns why adding a flag to the wrapper's command could keep Alertmanager from starting.
     pub(crate) fn why_not_add_flags(&self) -> Option<String> {
         match self.place_of(LISTEN) {

@@ -157,7 +157,7 @@ impl Service {
     }
 
     /// Returns the words of [`Self::command`], with each quoted phrase as a single word.
-    fn words(&self) -> Vec<String> {
+    pub(crate) fn words(&self) -> Vec<String> {
         // `systemctl show` drops the quotes, so the argument of `sh -c '…'` looks like several
         // words. Recover the quoting from the unit's files.
         let text: Vec<_> = self.lines().into_iter().map(|line| line.text).collect();

@@ -60,7 +60,11 @@ pub(super) fn run(
         Script::PreDowngrade => package::pre_downgrade(Path::new(DEFAULT_CONFIG), warn, out),
         Script::StartContainers => package::start_containers(warn),
         Script::AlertmanagerArgs { args } => {
-            debian::write_args(args, || overlay_flags(environment))
+            // This process runs in Alertmanager's unit, so these directories are not hushwire's.
+            let mut environment = environment.clone();
+            environment.config.credentials_directory = None;
+            environment.state_directory = None;
+            debian::write_args(args, || overlay_flags(&environment))
         }
     }
     .map_err(Failure::failed)

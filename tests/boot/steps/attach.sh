@@ -128,6 +128,32 @@ END
   round_trip am@debug --log.level=debug
 }
 
+# Nothing is attached, so Debian's drop-in decides.
+indirect_flags() {
+  local own=--cluster.listen-address=127.0.0.1:9094 script=/usr/local/bin/start.sh
+  with_strict_tunnel
+  printf '#!/bin/sh\nexec /usr/bin/%s $ARGS $MORE\n' "$DEBIAN" | install /dev/stdin "$tree$script"
+  override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE" "$own"
+  override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'" "$own"
+  override_listens 127.0.0.1:9094 "$script" "$own"
+  override_listens 10.99.0.2:9094 "$script" --log.level=warn
+  is_member
+  on mv /usr/bin/hushwire /root/
+  override_listens 127.0.0.1:9094 "$script" "$own"
+  override_listens '' "$script" --log.level=warn
+}
+
+# override_listens ADDRESS COMMAND FLAGS: restarts Debian's unit with this command, and with the
+# flags in $MORE.
+override_listens() {
+  echo "MORE=$3" >"$tree/etc/default/more"
+  printf '[Service]\nEnvironmentFile=/etc/default/more\nExecStart=\nExecStart=%s\n' "$2" |
+    install -D -m 644 /dev/stdin "$tree$UNITS/$DEBIAN.service.d/override.conf"
+  succeeds systemctl daemon-reload
+  restart "$DEBIAN"
+  listens "$1"
+}
+
 failed_attach() {
   local before
   with_strict_tunnel
