@@ -206,6 +206,32 @@ fn script_that_calls_hushwire_gets_one_listen_address() {
 }
 
 #[test]
+fn early_reload_does_not_kill_an_attached_unit() {
+    let root = Root::with_variables();
+    root.install_launch_script();
+    // The launch script sources the record, and so sends itself the signal. The stand-in for
+    // hushwire sends another in its place.
+    let record = "mode=overlay hushwire=$ROOT/bin/launcher; kill -HUP $$";
+    root.write("etc/systemd/hushwire/a", record);
+    root.program(
+        "launcher",
+        "[ $2 = --dry-run ] && exit; trap 'echo trapped' HUP; kill -HUP $$; echo alive",
+    );
+    root.start_with("/etc/start", "exec \"$@\"");
+
+    for (command, expected) in [
+        ("/run/alertmanager", "alive\n"),
+        ("/usr/bin/nice /run/alertmanager", "alive\n"),
+        // A wrapper must not inherit an ignored signal.
+        ("/etc/start /run/alertmanager", "trapped\nalive\n"),
+        ("$ROOT/bin/launcher a b", "trapped\nalive\n"),
+    ] {
+        let output = root.run(&format!("sh /etc/systemd/hushwire/launch a {command}; :"), &[], "");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{command}: {output:?}");
+    }
+}
+
+#[test]
 fn alertmanager_runs_alone_without_a_good_configuration() {
     let root = Root::new();
     root.write("etc/hushwire/hushwire.toml", "[interface]\nmtu = 1\n");

@@ -5,6 +5,10 @@
 # It works without hushwire and with versions that lack `exec`, so that neither a rollback nor an uninstall keeps
 # Alertmanager from starting, or opens its gossip port. Alertmanager gets the unit's own environment, with HUSHWIRE_EXEC.
 
+# A reload just after a restart must not kill this script or its tools. It needs no action, because
+# Alertmanager has yet to read its configuration.
+trap '' HUP
+
 # In bash, these are read-only, and so cannot be restored.
 # shellcheck disable=SC3028,SC3045
 hushwire_environment=$([ -z "${BASH-}" ] || export -n BASHOPTS EUID PPID SHELLOPTS UID; export -p)
@@ -16,9 +20,13 @@ for name in PWD OLDPWD SHLVL; do
   grep -qsz "^$name=" "/proc/$$/environ" || hushwire_environment="$hushwire_environment
 unset $name"
 done
+is_direct=''
 
 # run MODE COMMAND...: execs the command in the unit's environment, which the variables of this script may have changed.
 run() {
+  # Alertmanager installs its handler anyway, but a shell cannot trap a signal that it inherits as
+  # ignored.
+  [ -n "$is_direct" ] || trap - HUP
   eval "$hushwire_environment"
   export HUSHWIRE_EXEC="$1"
   [ -n "$1" ] || unset HUSHWIRE_EXEC
@@ -184,10 +192,15 @@ names_listen_address() {
 }
 
 # find_alertmanager COMMAND...: finds the binary behind any prefix, as command.rs does. It fails for a wrapper that
-# would get a second listen address, which it reads as launch/wrapper.rs does.
+# would get a second listen address, which it reads as launch/wrapper.rs does. Without a wrapper,
+# it sets $is_direct.
 find_alertmanager() {
   search NAME "$@" || search CONTENT "$@" || return 1
-  [ "$position" = 1 ] || ! wrapper_text "$@" | names_listen_address
+  if [ "$position" = 1 ] || { wrapper=$(wrapper_text "$@") && [ -z "$wrapper" ]; }; then
+    is_direct=yes
+  else
+    ! printf '%s\n' "$wrapper" | names_listen_address
+  fi
 }
 
 # start FLAGS COMMAND...: execs the command with these address flags in place of its own.
