@@ -284,7 +284,8 @@ impl Process {
         line.split_whitespace().flat_map(str::parse).collect()
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
+    /// Returns the value of a variable in the environment that the process started with.
+    pub(crate) fn variable(&self, name: &str) -> Option<String> {
         self.words("environ").iter().find_map(|variable| {
             Some(variable.to_str()?.strip_prefix(name)?.strip_prefix('=')?.to_owned())
         })

@@ -24,7 +24,11 @@ use settings::Settings;
 const UNIT_DIRECTORIES: [&str; 3] =
     ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/lib/systemd/system"];
 const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,MainPID,ExecStart,FragmentPath,DropInPaths,\
-    Environment,EnvironmentFiles,RootDirectory,RootImage";
+    Environment,EnvironmentFiles,PassEnvironment,UnsetEnvironment,RootDirectory,RootImage";
+/// The variables that systemd sets for a service because of its settings; see systemd.exec(5).
+const SERVICE_VARIABLES: &str = "USER LOGNAME HOME SHELL TMPDIR XDG_RUNTIME_DIR PIDFILE \
+    LOG_NAMESPACE RUNTIME_DIRECTORY STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY \
+    CONFIGURATION_DIRECTORY CREDENTIALS_DIRECTORY";
 
 /// Returns true if systemd manages this machine.
 pub(crate) fn is_booted() -> bool {
@@ -137,7 +141,19 @@ impl Service {
         let exact = words.iter().rposition(|word| *word == binary);
         let at = exact.or_else(|| words.iter().position(is_binary))?;
 
-        let mut properties = vec![format!("Environment={}", self.get("Environment"))];
+        // Take systemd's own variables from the running process. A transient unit with the same
+        // settings would change the owner of the service's directories, or delete them.
+        let mut environment = "Environment=".to_owned();
+        if let Some(process) = self.process() {
+            for name in SERVICE_VARIABLES.split(' ') {
+                let assignment = process.variable(name).map(|value| format!("{name}={value}"));
+                environment.extend(assignment.map(|assignment| format!("{assignment:?} ")));
+            }
+        }
+        let mut properties = vec![environment + self.get("Environment")];
+        for name in ["PassEnvironment", "UnsetEnvironment"] {
+            properties.push(format!("{name}={}", self.get(name)));
+        }
         properties.extend(self.environment_files().map(|path| format!("EnvironmentFile=-{path}")));
 
         // Let systemd expand the variables, by running `printf` with the same arguments in a

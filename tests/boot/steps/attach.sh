@@ -154,6 +154,28 @@ override_listens() {
   listens "$1"
 }
 
+systemd_variables() {
+  local command="ExecStart=/usr/local/bin/alertmanager ${BASICS#* } --cluster.listen-address=127.0.0.1:9094"
+  with_strict_tunnel
+  succeeds sh -ec 'install -D -m 644 $0 /etc/am/am.yml; install -m 644 $0 ~prometheus/am.yml' /etc/prometheus/alertmanager.yml
+  unit am <<<"$command --config.file=\${HOME}/am.yml"
+  round_trip am --config.file=/var/lib/prometheus/am.yml
+  unit am <<<"$command --config.file=\${CONFIGURATION_DIRECTORY}/am.yml"$'\nConfigurationDirectory=am'
+  round_trip am --config.file=/etc/am/am.yml
+
+  unit am <<<"$command --config.file=\${CREDENTIALS_DIRECTORY}/am.yml"$'\nLoadCredential=am.yml:/etc/am/am.yml'
+  restart am
+  listens 127.0.0.1:9094
+  succeeds hushwire attach am
+  # The flags of the next start are still tested.
+  cp "$tree$UNITS/am.service" "$work/unit"
+  sed -i 's#}/am.yml#}/typo.yml#' "$tree$UNITS/am.service"
+  refuses /run/credentials/am.service/typo.yml dpkg --remove hushwire
+  cp "$work/unit" "$tree$UNITS/am.service"
+  succeeds dpkg --remove hushwire
+  listens ''
+}
+
 failed_attach() {
   local before
   with_strict_tunnel
