@@ -14,14 +14,15 @@ use super::{debian, edit};
 use crate::alertmanager::flags::{LISTEN, web_address_in};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::observe::discover::{self, Process};
+use crate::alertmanager::systemd::dependencies::{self, Dependency};
 use crate::alertmanager::systemd::record::{self, Mode};
-use crate::alertmanager::systemd::settings::Settings;
 use crate::alertmanager::systemd::{Service, systemctl};
 use crate::config;
 
 pub(crate) const CONFIG_DIRECTORY: &str = "/etc/hushwire";
 const STATE_DIRECTORY: &str = "/var/lib/hushwire";
 const EXEC_MARGIN: Duration = Duration::from_millis(500);
+const DEPENDENCY_FIX: &str = "Replace this dependency with Wants=.";
 
 #[derive(Default)]
 pub(crate) struct Plan {
@@ -82,8 +83,15 @@ impl Plan {
         let name = service.name();
         let obeys_record = service.obeys_record();
 
+        let lines = service.lines();
+        // The loop below reports a dependency in the service's own files, with its line.
+        if !lines.iter().any(|line| dependencies::is_in_line(&line.text)) {
+            let dependency = dependencies::on_hushwire(name);
+            self.obstacles.extend(dependency.map(|found| dependency_obstacle(name, &found)));
+        }
+
         let mut is_dependent = false;
-        for line in service.lines() {
+        for line in lines {
             let calls_binary = line.text.contains("hushwire exec ")
                 || line.text.contains("hushwire alertmanager-flags");
             // A container does not depend on the installed binary, because it has its own copy of
@@ -209,8 +217,8 @@ fn is_on_overlay(process: &Process, addresses: &BTreeSet<IpAddr>) -> bool {
 fn line_fix(line: &str, addresses: &BTreeSet<IpAddr>) -> Option<&'static str> {
     if web_address_in(line).is_some_and(|web| mentions(web, addresses)) {
         Some("Give its API an address outside the overlay.")
-    } else if requires_unit(line) {
-        Some("Replace this dependency with Wants=.")
+    } else if dependencies::is_in_line(line) {
+        Some(DEPENDENCY_FIX)
     } else if requires_binary(line) {
         Some("Remove the call of hushwire.")
     } else {
@@ -218,12 +226,14 @@ fn line_fix(line: &str, addresses: &BTreeSet<IpAddr>) -> Option<&'static str> {
     }
 }
 
-/// Returns true if a line of a unit keeps it from starting once hushwire's units are gone.
-fn requires_unit(line: &str) -> bool {
-    let settings = Settings::parse(line);
-    let mut units =
-        ["Requires", "Requisite", "BindsTo"].iter().flat_map(|name| settings.words(name));
-    units.any(|unit| unit.starts_with("hushwire"))
+/// Describes a dependency that would stop a service together with hushwire, and its fix.
+fn dependency_obstacle(service: &str, dependency: &Dependency) -> String {
+    let Dependency { unit, kind, target } = dependency;
+    let fix = match dependency.link() {
+        Some(link) => format!("Delete {}.", link.display()),
+        None => DEPENDENCY_FIX.to_owned(),
+    };
+    format!("{service} would stop, because\n{unit} has {kind}={target}.\n{fix}")
 }
 
 /// Returns true if a line of a unit or script fails without the hushwire binary. `hushwire exec`
@@ -269,6 +279,9 @@ mod tests {
         for (line, fails) in [
             ("Requires=network.target hushwire.service", true),
             ("BindsTo = hushwire@office.service", true),
+            ("PartOf=hushwire.service", true),
+            ("StopPropagatedFrom=hushwire.service", true),
+            ("BindsTo=sys-subsystem-net-devices-hush0.device", true),
             ("Wants=hushwire.service", false),
             ("BindsTo=alertmanager-netns.service", false),
             ("ExecStartPre=+/usr/bin/hushwire check", true),
@@ -282,7 +295,7 @@ mod tests {
             ("hushwire wait --timeout 5 || true", false),
             ("exec alertmanager $(/usr/bin/hushwire alertmanager-flags)", false),
         ] {
-            assert_eq!(requires_unit(line) || requires_binary(line), fails, "{line}");
+            assert_eq!(dependencies::is_in_line(line) || requires_binary(line), fails, "{line}");
         }
     }
 }

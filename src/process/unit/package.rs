@@ -71,6 +71,11 @@ pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
 /// Detaches every Alertmanager from the overlay and stops hushwire. If something still depends on
 /// hushwire, this fails without changing anything.
 pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
+    // Judge the units as they will be after our own reload. If systemd does not respond, the plan
+    // finds no service.
+    if systemd::is_booted() {
+        let _ = systemctl(&["daemon-reload"]);
+    }
     let mut plan = Plan::new();
     let networks = docker_networks(&mut plan.obstacles, warn)
         .inspect_err(|error| warn(error))

@@ -176,6 +176,34 @@ systemd_variables() {
   listens ''
 }
 
+unit_dependencies() {
+  local link=$UNITS/own.service.requires/hushwire.service
+  with_own_member
+  blocks_removal own.service.d/needs.conf PartOf=hushwire.service 'needs.conf:2:PartOf=hushwire.service Replace'
+  blocks_removal own.service.d/needs.conf $'PartOf=network.target \\\n  hushwire.service' 'own.service has PartOf=hushwire.service'
+  blocks_removal hushwire.service.d/stops.conf PropagatesStopTo=own.service 'own.service has StopPropagatedFrom=hushwire.service'
+
+  printf '[Unit]\nPartOf=stack.target\n' >"$tree$UNITS/own.service.d/stack.conf"
+  blocks_removal stack.target Requires=hushwire.service 'own.service would stop, because stack.target has Requires='
+  printf '[Unit]\nWants=hushwire.service\n' >"$tree$UNITS/stack.target"
+
+  succeeds systemctl add-requires own.service hushwire.service
+  refuses "Delete $link" dpkg --remove hushwire
+  is_member
+  rm "$tree$link"
+  succeeds dpkg --remove hushwire
+  listens ''
+  restart own
+  listens ''
+}
+
+# blocks_removal FILE SETTING TEXT: the removal fails with this text while FILE has the setting.
+blocks_removal() {
+  printf '[Unit]\n%s\n' "$2" | install -D -m 644 /dev/stdin "$tree$UNITS/$1"
+  refuses "$3" dpkg --remove hushwire
+  rm "$tree$UNITS/$1"
+}
+
 failed_attach() {
   local before
   with_strict_tunnel

@@ -1,0 +1,64 @@
+//! Finds the dependencies through which a unit stops with hushwire, or cannot start without it.
+//!
+//! systemd is asked, because a dependency can also come from a link, a generator or another unit.
+
+use std::path::{Path, PathBuf};
+
+use super::settings::Settings;
+use super::systemctl;
+use crate::config::DEFAULT_NAME;
+
+/// The settings that stop a unit together with another, or keep it from starting without that unit.
+const KINDS: [&str; 5] = ["Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom"];
+
+/// The setting `kind=target` of a unit, where the target belongs to hushwire.
+pub(crate) struct Dependency {
+    pub(crate) unit: String,
+    pub(crate) kind: &'static str,
+    pub(crate) target: String,
+}
+
+impl Dependency {
+    /// Returns the link that creates this dependency, as after `systemctl add-requires`.
+    pub(crate) fn link(&self) -> Option<PathBuf> {
+        let path = |root| format!("{root}/systemd/system/{}.requires/{}", self.unit, self.target);
+        let mut paths = ["/etc", "/run"].map(path).into_iter();
+        paths.find(|path| Path::new(path).is_symlink()).map(PathBuf::from)
+    }
+}
+
+/// Returns a dependency on hushwire that a unit has, directly or through other units.
+pub(crate) fn on_hushwire(unit: &str) -> Option<Dependency> {
+    let properties = format!("--property={}", KINDS.join(","));
+    let mut units = vec![unit.to_owned()];
+    let mut next = 0;
+    while let Some(unit) = units.get(next).cloned() {
+        next += 1;
+        // If systemd does not respond, it cannot stop anything for us either.
+        let shown = systemctl(&["show", &properties, "--", &unit]).unwrap_or_default();
+        let settings = Settings::parse_properties(&shown);
+        for kind in KINDS {
+            for target in settings.words(kind) {
+                if is_ours(&target) {
+                    return Some(Dependency { unit, kind, target });
+                }
+                if !units.contains(&target) {
+                    units.push(target);
+                }
+            }
+        }
+    }
+    None
+}
+
+/// Returns true if a line of a unit file sets a dependency on hushwire.
+pub(crate) fn is_in_line(line: &str) -> bool {
+    let settings = Settings::parse(line);
+    KINDS.iter().flat_map(|kind| settings.words(kind)).any(|unit| is_ours(&unit))
+}
+
+/// Returns true for hushwire's units, and for the device unit of its default interface.
+fn is_ours(unit: &str) -> bool {
+    unit.starts_with("hushwire")
+        || unit.strip_suffix(".device").is_some_and(|path| path.ends_with(DEFAULT_NAME))
+}
