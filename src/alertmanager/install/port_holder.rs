@@ -8,16 +8,12 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use super::attach::possible_members;
-use crate::alertmanager::launch_mode::LaunchMode;
-use crate::alertmanager::live_cluster::{self, is_proxy};
+use crate::alertmanager::find_member::is_proxy;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners::{self, Listener};
 use crate::cause::{Cause, Context};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The programs that hold the published ports of containers.
-const PORT_PUBLISHERS: [&str; 4] = ["docker-proxy", "dockerd", "conmon", "rootlessport"];
 
 /// A process with a socket that conflicts with the member's gossip address.
 pub(crate) struct PortHolder {
@@ -64,36 +60,6 @@ impl PortHolder {
         };
         format!("{}. {release}", Cause::PortInUse.fix(Context::default()))
     }
-}
-
-/// Returns true if a process with a socket on `port` may be the member, or may forward traffic to
-/// the member.
-///
-/// This is for a caller that does not know which process is the member.
-pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16) -> bool {
-    let others: Vec<_> =
-        possible_members().into_iter().filter(|member| *member != process).collect();
-    if process.may_gossip() {
-        // If the launcher runs another Alertmanager without a cluster, that Alertmanager is the
-        // member, and this process has taken its port.
-        let is_alone = |member: &Process| member.launch_mode() == Some(LaunchMode::Alone);
-        return process.launch_mode().is_some() || !others.iter().any(is_alone);
-    }
-    if is_forwarder(process) {
-        return others.is_empty() && !live_cluster::processes().is_empty();
-    }
-
-    // Without any Alertmanager, the member may be another program, such as Grafana. Such a program
-    // must have the port for both TCP and UDP.
-    let own = || listeners.iter().filter(|listener| listener.process == Some(process));
-    let has =
-        |is_tcp| own().any(|listener| listener.address.port() == port && listener.is_tcp == is_tcp);
-    others.is_empty() && has(true) && has(false)
-}
-
-/// Returns true if a process is a proxy, or publishes a container's port.
-pub(crate) fn is_forwarder(process: Process) -> bool {
-    is_proxy(process) || PORT_PUBLISHERS.contains(&process.name().as_str())
 }
 
 fn has_api_on(alertmanager: Process, port: u16) -> bool {
