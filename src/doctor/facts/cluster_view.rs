@@ -235,8 +235,7 @@ fn peer_indices(machines: &[Machine], facts: &Facts, status: &Status) -> BTreeMa
         // During a key rotation, the status may have the peer's second key, so match any key in its
         // block.
         let block = facts.configured(peer).map(|(_, block)| block);
-        let has_key =
-            |key: &str| block.is_some_and(|block| key.parse().is_ok_and(|key| block.has_key(&key)));
+        let has_key = |key: &str| block.is_some_and(|block| block.has_encoded_key(key));
         let is_peer = |machine: &Machine| {
             machine.public_key == peer.public_key || has_key(&machine.public_key)
         };
