@@ -60,6 +60,12 @@ pub mod moment {
         fn from_str(text: &str) -> Result<Self, String> {
             match TimeArg::parse(text)? {
                 (time, None) => Ok(Self(time)),
+                // Beside an offset, a name such as `Europe/Berlin` cannot change the time.
+                (time @ TimeArg::Civil { offset: Some(_), .. }, Some(name))
+                    if name.contains('/') =>
+                {
+                    Ok(Self(time))
+                }
                 (_, Some(name)) => Err(format!("write an offset instead of \"{name}\"")),
             }
         }
