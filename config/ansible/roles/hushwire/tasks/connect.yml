@@ -106,13 +106,22 @@
       With Ansible, run switch.yml instead of a quick restart: see "When a rolling restart isn't possible" in the Ansible guide.
   when: _hushwire_report.member.exception is not none
 
-# Step 2 removes the old container before it starts the new one. Docker from a snap, for example, cannot see /opt.
-- name: Require that a container can mount and run the launcher # noqa: risky-shell-pipe
-  ansible.builtin.shell: >-
-    image=$(docker container inspect --format {{ '{{.Image}}' | quote }} {{ hushwire_container | quote }}) &&
-    docker run --rm --network none --volume /opt/hushwire:/opt/hushwire:ro --entrypoint /opt/hushwire/hushwire "$image" --version
+# hushwire also finds containers that this command cannot: those of podman, and those that PROJECT/SERVICE or a label selects.
+- name: Look up the container's image, if `docker` can inspect it
+  ansible.builtin.command:
+    argv: [docker, container, inspect, --format, "{{ '{{.Image}}' }}", "{{ hushwire_container }}"]
+  register: _hushwire_image
   changed_when: false
+  failed_when: false
   when: _hushwire_has_container and _hushwire_report.member.state in ['alone', 'outside']
+
+# Step 2 removes the old container before it starts the new one. Docker from a snap, for example, cannot see /opt.
+- name: Require that a container can mount and run the launcher
+  ansible.builtin.command: >-
+    docker run --rm --network none --volume /opt/hushwire:/opt/hushwire:ro --entrypoint /opt/hushwire/hushwire
+    {{ _hushwire_image.stdout }} --version
+  changed_when: false
+  when: _hushwire_image is not skipped and _hushwire_image.rc == 0
 
 - name: Require that the live cluster answers through the tunnels
   ansible.builtin.command: hushwire wait --joined --timeout 60
