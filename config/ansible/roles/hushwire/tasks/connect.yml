@@ -38,7 +38,7 @@
   ansible.builtin.set_fact:
     _hushwire_plan:
       # The members that are in a cluster, and those of them that have yet to move.
-      running: "{{ overlay + moving }}"
+      running: "{{ [young, overlay, moving] | flatten | unique }}"
       moving: "{{ moving }}"
       # A member that runs alone moves before the new ones start, because they get its silences.
       starting: "{{ (alone + stopped) | reject('in', moving) | list }}"
@@ -53,6 +53,9 @@
     alone: "{{ members | selectattr('member.state', '==', 'alone') | map(attribute='host') | list }}"
     outside: "{{ members | selectattr('member.state', '==', 'outside') | map(attribute='host') | list }}"
     overlay: "{{ members | selectattr('member.state', '==', 'overlay') | map(attribute='host') | list }}"
+    # A member that has just started may not hold the alerts yet, so its pause comes before any other restart.
+    young: "{{ members | selectattr('host', 'in', overlay)
+      | selectattr('member.age_seconds', '<', alert_resend_seconds | default(130) | int) | map(attribute='host') | list }}"
     has_strict: "{{ _hushwire_reports | selectattr('strict.in_force') | list != [] }}"
     # The last member of a live cluster is alone too, and may hold the only copy of the silences.
     last: "{{ members | selectattr('member.awaits_peers') | map(attribute='host') | list }}"

@@ -35,8 +35,8 @@
     seconds: "{{ alert_resend_seconds | default(130) }}"
     left: "{{ seconds | int - _hushwire_report.member.age_seconds }}"
     has_restarted: "{{ _hushwire_report.member.pid | string != _hushwire_plan.pid | string }}"
-    # No other member would hold the alerts while the last one of a live cluster moves.
-    precedes_last: "{{ _hushwire_plan.running == _hushwire_plan.moving == _hushwire_order[-1:] and inventory_hostname == _hushwire_order[-2] }}"
+    # No other member would hold the alerts while the only running one restarts.
+    precedes_last: "{{ _hushwire_plan.running | length == 1 and _hushwire_plan.starting[-1:] == [inventory_hostname] }}"
   when:
     - not ansible_check_mode and groups[hushwire_group] | length > 1
     - inventory_hostname in _hushwire_plan.running or precedes_last
