@@ -138,9 +138,13 @@
   changed_when: false
   when: _hushwire_report.member.state == 'alone'
 
+# add_host runs only once, with the variables of the first machine, but the play may have several overlays.
 - name: Put the members in the order of step 2
   ansible.builtin.add_host:
     name: "{{ item }}"
     groups: hushwire_members
-  loop: "{{ _hushwire_order }}"
+  loop: "{{ (plans | map(attribute='starting') | flatten + plans | map(attribute='running') | flatten) | unique }}"
+  vars:
+    plans: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('_hushwire_plan', 'defined')
+      | map(attribute='_hushwire_plan') | list }}"
   changed_when: false

@@ -10,10 +10,10 @@
   register: _hushwire_status
   vars:
     # A member that was killed stays listed for a while, with its overlay address.
-    overlay: "{{ groups.hushwire_members | map('extract', hostvars, 'hushwire_address') | map('regex_replace', '/.*', '') | list }}"
+    overlay: "{{ _hushwire_cluster_hosts | map('extract', hostvars, 'hushwire_address') | map('regex_replace', '/.*', '') | list }}"
     listed: "{{ _hushwire_status.json.cluster.peers | default([], true) | map(attribute='address')
       | map('regex_replace', '[][]|:[0-9]+$', '') | list }}"
-  until: listed | reject('in', overlay) | list | length == groups.hushwire_members | length
+  until: listed | reject('in', overlay) | list | length == _hushwire_cluster_hosts | length
   retries: 30
   delay: 2
   when: hushwire_quick_restart | bool and _hushwire_has_alertmanager and not ansible_check_mode

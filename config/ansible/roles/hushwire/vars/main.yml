@@ -17,6 +17,8 @@ _hushwire_reports: "{{ groups[hushwire_group] | map('extract', hostvars) | selec
   | map(attribute='_hushwire_report') | list }}"
 _hushwire_peers_outside: "{{ _hushwire_reports | map(attribute='member.peers_outside') | flatten }}"
 _hushwire_order: "{{ _hushwire_plan.starting + _hushwire_plan.running }}"
+# The members of this machine's overlay that step 2 takes.
+_hushwire_cluster_hosts: "{{ groups.hushwire_members | select('in', groups[hushwire_group]) | list }}"
 
 # The rest is for tasks/switch/ and rollback.yml. This is the member of this machine, for the module in library/.
 _hushwire_arguments:

@@ -5,6 +5,13 @@
     msg: "{{ _hushwire_member.obstacle }} No Alertmanager was changed."
   when: _hushwire_member.obstacle != '' and (hushwire_container != '' or _hushwire_outside != [] or _hushwire_member.needs_interface)
 
+- name: Refuse to switch several overlays at once
+  ansible.builtin.fail:
+    msg: >-
+      This play has several overlays, and a switch would leave only one member running in all of them.
+      Run it for one at a time, as with --limit {{ hushwire_group }}. No Alertmanager was changed.
+  when: _hushwire_outside != [] and ansible_play_hosts_all | difference(groups[hushwire_group]) != []
+
 - name: Install or update the launcher, and try the container's new command
   hushwire_member: {step: prepare, member: "{{ _hushwire_arguments }}"}
   when: hushwire_container != ''
