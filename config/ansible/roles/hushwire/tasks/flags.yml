@@ -4,7 +4,8 @@
   register: _hushwire_flags
   changed_when: false
   check_mode: false
-  failed_when: _hushwire_is_there and _hushwire_flags.rc != 0
+  # A preview writes no file, so the present one may be missing, or lack this machine's key.
+  failed_when: not ansible_check_mode and _hushwire_flags.rc != 0
 
 - name: Provide the cluster flags as facts
   ansible.builtin.set_fact:
