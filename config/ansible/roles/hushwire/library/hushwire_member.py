@@ -452,8 +452,9 @@ class Container(Member):
 
     def escapes_strict(self, uid: int) -> bool:
         """Returns true if hushwire_strict names users, but not this one."""
-        # It is a user, a list of users, or a boolean, each perhaps as a string.
-        users = re.findall(r"[\w.@$-]+", str(self.module.params["member"]["strict"] or "").lower())
+        # It is a user, a list of users, or a boolean, each perhaps as a string. 0 is root's uid.
+        strict = self.module.params["member"]["strict"]
+        users = [] if strict is None else re.findall(r"[\w.@$-]+", str(strict).lower())
         name = self.run("id", "--name", "--user", str(uid), check=False).lower()
         return bool(users) and {str(uid), name, "true", "false"}.isdisjoint(users)
 

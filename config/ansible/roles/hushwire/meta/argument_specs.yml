@@ -53,6 +53,7 @@ argument_specs:
       hushwire_strict:
         description:
           - User who runs Alertmanager, by name or uid, or a list of users. It becomes C(strict) in the C([filter]) section.
+          - C(0) is root's uid. C(false) leaves it off.
           - While a member runs outside the overlay, the role does not add it, because it would cut a live cluster.
         type: raw
         default: false

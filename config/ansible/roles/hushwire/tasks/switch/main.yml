@@ -7,7 +7,7 @@
 
 - name: Observe the Alertmanagers
   ansible.builtin.include_tasks: observe.yml
-  when: hushwire_switch | bool or hushwire_strict is truthy
+  when: hushwire_switch | bool or hushwire_strict is truthy or hushwire_strict | string == '0'
 
 - name: Configure hushwire
   ansible.builtin.import_tasks: configure.yml
