@@ -12,7 +12,8 @@
       ansible.builtin.uri:
         url: "{{ _hushwire_api }}/silences"
         use_proxy: false
-        force_basic_auth: true
+        headers: "{{ _hushwire_headers }}"
+        url_password: "{{ _hushwire_token }}"
       register: _hushwire_silences
       check_mode: false
 

@@ -6,7 +6,8 @@
   ansible.builtin.uri:
     url: "{{ _hushwire_api }}/status"
     use_proxy: false
-    force_basic_auth: true
+    headers: "{{ _hushwire_headers }}"
+    url_password: "{{ _hushwire_token }}"
   register: _hushwire_status
   vars:
     # A member that was killed stays listed for a while, with its overlay address.

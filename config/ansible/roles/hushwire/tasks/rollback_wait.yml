@@ -23,7 +23,8 @@
       ansible.builtin.uri:
         url: "{{ _hushwire_api }}/status"
         use_proxy: false
-        force_basic_auth: true
+        headers: "{{ _hushwire_headers }}"
+        url_password: "{{ _hushwire_token }}"
       register: _hushwire_status
       until: _hushwire_status is success
       retries: 30

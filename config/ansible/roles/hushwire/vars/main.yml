@@ -28,7 +28,14 @@ _hushwire_arguments:
   strict: "{{ hushwire_strict }}"
   address: "{{ hushwire_address }}"
   flags: "{{ hushwire_alertmanager_flags | default('') }}"
-_hushwire_api: "{{ hushwire_alertmanager_url | default(_hushwire_member.url) }}/api/v2"
+# A failed request prints its URL, so the user and the password go into a header instead.
+_hushwire_url: "{{ hushwire_alertmanager_url | default('') | regex_replace('^(\\w+://)?.*@', '\\1') }}"
+_hushwire_api: "{{ _hushwire_url or _hushwire_member.url }}/api/v2"
+_hushwire_login: "{{ hushwire_alertmanager_url | default('') | regex_findall('^(?:\\w+://)?(.*)@') | join }}"
+# Each request also passes this as url_password, which only hides it in Ansible's logs. Passing the password itself would
+# censor that word in the response too, and so in the exported silences.
+_hushwire_token: "{{ (_hushwire_login ~ ('' if ':' in _hushwire_login else ':')) | replace('+', '%2B') | urldecode | b64encode }}"
+_hushwire_headers: "{{ {'Authorization': 'Basic ' ~ _hushwire_token} if _hushwire_login else {} }}"
 # What the run has observed, also on machines that have failed since.
 _hushwire_members: "{{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('_hushwire_member', 'defined')
   | map(attribute='_hushwire_member') | list }}"

@@ -42,9 +42,10 @@
 
     - name: Wait until it has joined
       ansible.builtin.uri:
-        url: "{{ hushwire_alertmanager_url | default(_hushwire_attached.url) }}/api/v2/status"
+        url: "{{ _hushwire_url or _hushwire_attached.url }}/api/v2/status"
         use_proxy: false
-        force_basic_auth: true
+        headers: "{{ _hushwire_headers }}"
+        url_password: "{{ _hushwire_token }}"
       register: _hushwire_status
       until: anchor in _hushwire_status.json.cluster.peers | default([], true) | map(attribute='address')
       retries: 8

@@ -23,7 +23,8 @@
   ansible.builtin.uri:
     url: "{{ _hushwire_api }}/{{ item }}"
     use_proxy: false
-    force_basic_auth: true
+    headers: "{{ _hushwire_headers }}"
+    url_password: "{{ _hushwire_token }}"
   loop: [alerts, status, silences, alerts]
   register: _hushwire_read
   check_mode: false
@@ -117,7 +118,8 @@
   ansible.builtin.uri:
     url: "{{ _hushwire_api }}/status"
     use_proxy: false
-    force_basic_auth: true
+    headers: "{{ _hushwire_headers }}"
+    url_password: "{{ _hushwire_token }}"
   register: _hushwire_status
   vars:
     stopped: "{{ _hushwire_outside | rejectattr('host', '==', inventory_hostname) | map(attribute='name') | list }}"
