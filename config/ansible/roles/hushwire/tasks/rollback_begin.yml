@@ -1,5 +1,43 @@
 ---
 # Step 1 of rollback.yml, for all machines at once. It restarts no Alertmanager.
+- name: Require that each member outside this run is down
+  vars:
+    left_out: "{{ groups[hushwire_group] | reject('in', ansible_play_hosts_all) | reject('in', without_member) | list }}"
+    without_member: "{{ groups[hushwire_group] | map('extract', hostvars) | selectattr('hushwire_alertmanager', 'defined')
+      | selectattr('hushwire_alertmanager', 'falsy', convert_bool=true) | map(attribute='inventory_hostname') | list }}"
+  when: left_out != []
+  any_errors_fatal: true
+  block:
+    - name: Try the machines that the run leaves out
+      ansible.builtin.ping:
+      delegate_to: "{{ item }}"
+      loop: "{{ left_out }}"
+      register: _hushwire_pings
+      ignore_unreachable: true
+      any_errors_fatal: false
+      failed_when: false
+
+    # A machine that Ansible cannot reach may still gossip.
+    - name: Read the state of the tunnels, if hushwire runs
+      ansible.builtin.command: hushwire status --json
+      register: _hushwire_tunnels
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
+    - name: Refuse to roll back a part of the cluster
+      ansible.builtin.fail:
+        msg: >-
+          This run leaves out {{ answering | join(', ') }}, so it would split the cluster.
+          Run it for all machines at once, without --limit. Leave a machine out only if it is down for good;
+          if it still answers, first stop its Alertmanager and hushwire, and delete it from the inventory.
+      vars:
+        reached: "{{ _hushwire_pings.results | reject('unreachable') | map(attribute='item') | list }}"
+        connected: "{{ (_hushwire_tunnels.stdout | from_json).peers | selectattr('up') | map(attribute='name') | list
+          if _hushwire_tunnels.stdout else [] }}"
+        answering: "{{ left_out | select('in', reached + connected) | list }}"
+      when: answering != []
+
 - name: Observe Alertmanager
   hushwire_member: {step: observe, member: "{{ _hushwire_arguments }}"}
   register: _hushwire_member

@@ -1,7 +1,7 @@
 ---
 # Follows each restart of rollback.yml.
 - name: Keep the cluster together during a rolling restart
-  when: not hushwire_quick_restart | bool and not ansible_check_mode
+  when: not hushwire_quick_restart | bool and _hushwire_cluster_hosts | length > 1 and not ansible_check_mode
   block:
     - name: Wait until the member has joined the others
       ansible.builtin.command: hushwire wait --joined --timeout 60
@@ -12,8 +12,8 @@
         timeout: "{{ alert_resend_seconds | default(130) }}"
 
 # A start succeeds even if Alertmanager exits at once.
-- name: Keep one member running during a quick restart
-  when: hushwire_quick_restart | bool and not ansible_check_mode
+- name: Require that the member runs, after a quick restart or if no other is left
+  when: (hushwire_quick_restart | bool or _hushwire_cluster_hosts | length == 1) and not ansible_check_mode
   block:
     - name: Find the member's API
       hushwire_member: {step: observe, member: "{{ _hushwire_arguments }}"}
