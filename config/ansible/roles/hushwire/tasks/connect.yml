@@ -98,6 +98,9 @@
     enabled: true
   when: _hushwire_is_there and not _hushwire_has_container
 
+- name: Let the gossip pass firewalld
+  ansible.builtin.import_tasks: firewalld.yml
+
 - name: Provide the cluster flags
   ansible.builtin.import_tasks: flags.yml
 

@@ -10,6 +10,10 @@
     - name: Attach the container as it is now
       ansible.builtin.import_tasks: container.yml
 
+    - name: Let the gossip pass firewalld
+      ansible.builtin.import_tasks: firewalld.yml
+      when: _hushwire_has_container
+
     - name: Check the machine
       ansible.builtin.import_tasks: check.yml
 
