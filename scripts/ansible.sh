@@ -53,6 +53,7 @@ main() {
       test_scenarios new_cluster services
       test_scenarios new_services proxied
       test_scenarios switch_service switch_entrypoints
+      test_scenarios unusual_services unusual_containers
       ;;
     --short)
       lint

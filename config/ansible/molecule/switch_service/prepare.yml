@@ -10,7 +10,7 @@
       register: certificate
       changed_when: false
 
-- name: Run a cluster with TLS on port 6783, beside a proxy that holds port 9094
+- name: Run a cluster with TLS on port 6783, under firewalld, and beside a proxy that holds port 9094
   hosts: alertmanager
   gather_facts: false
   tasks:
@@ -34,6 +34,11 @@
             ExecStart=/usr/bin/python3 -m http.server --directory /srv 9094
             [Install]
             WantedBy=multi-user.target
+
+    - name: Start firewalld
+      ansible.builtin.import_tasks: ../shared/tasks/firewalld.yml
+      vars:
+        ports: [6783/tcp, 9093/tcp, 51820/udp]
 
     - name: Write the cluster flags
       ansible.builtin.import_tasks: tasks/old.yml

@@ -6,6 +6,9 @@
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
 
+    - name: Test the reload
+      ansible.builtin.import_tasks: ../shared/tasks/reloaded.yml
+
     - name: Alertmanager starts at boot, and the proxy does not
       ansible.builtin.command: systemctl is-enabled prometheus-alertmanager proxy # noqa: command-instead-of-module
       register: units

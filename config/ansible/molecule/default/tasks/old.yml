@@ -11,5 +11,6 @@
       - --storage.path=/alertmanager
       - --cluster.advertise-address=192.0.2.{{ number }}:9094
       - --cluster.peer=192.0.2.{{ 3 - number | int }}:9094
+    labels: "{{ labels | default(omit) }}"
     ports: ["9093:9093", "9094:9094", "9094:9094/udp"]
     volumes: ["/etc/alertmanager:/etc/alertmanager:ro", "{{ volume | default('alertmanager') }}:/alertmanager"]

@@ -1,0 +1,29 @@
+---
+- name: Join the overlays through firewalld, with a task that restarts each member, while only one runs
+  hosts: alertmanager
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Stop the first member
+      ansible.builtin.service:
+        name: prometheus-alertmanager
+        state: stopped
+      when: inventory_hostname == 'machine1.example.org'
+
+    # A busy machine may take longer than any finite pause, so this one lasts until a timeout ends the run.
+    - name: The running member does not restart while the other one waits for its alerts
+      ansible.builtin.import_tasks: ../shared/tasks/run.yml
+      vars:
+        options: -e alert_resend_seconds=9999
+        edit:
+          - '(?s)- name. Run the container.*?\n\n(.*?tasks_from: wait\n)'
+          - '- command: systemctl restart prometheus-alertmanager\n\n\1      timeout: 90\n'
+        fails_with: Timed out
+        restarts: [1]
+
+    - name: The run has ended in the pause, after the member had joined
+      ansible.builtin.assert:
+        that: "'Pause until Prometheus' in run.stdout_lines | select('match', 'TASK') | list | last"
+
+    - name: Test the reload
+      ansible.builtin.import_tasks: ../shared/tasks/reloaded.yml
