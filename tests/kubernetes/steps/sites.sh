@@ -9,8 +9,7 @@ one_cluster() {
   guide block:kubernetes-silence-sidecars
   guide block:kubernetes-export
   guide block:kubernetes-install
-  guide block:kubernetes-rollout
-  guide block:kubernetes-import
+  guide block:kubernetes-import-early
   check_result
   fire_here alone-web web
   until_true guide block:kubernetes-targets
