@@ -6,7 +6,17 @@
 #         |                           |                        |                        |
 #         +------------------------ bridge ---------------------------------------------+
 #
-# Needs root and some minutes. Each Molecule scenario gets its own machines, and two run at a time.
+# Needs root, and installs Ansible and Molecule below target/. Each scenario of config/ansible/molecule gets its own machines,
+# and two run at a time:
+#
+#   new_cluster                    a new Docker cluster, common mistakes, and day-two operations
+#   new_services                   a new cluster of services
+#   default, services              migrating live containers or services, and the rollback
+#   proxied                        migrating from HAProxy and socat, the rollback onto a leftover socket, and a refused switch
+#   switch_docker, switch_service  switch.yml, and its rollback
+#   switch_entrypoints             switch.yml for containers with their own entrypoints
+#   unusual_services               firewalld, root's uid, two overlays, one running member, a password, and a limited rollback
+#   unusual_containers             firewalld, containers that `docker` cannot inspect, and a wrong start script
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
