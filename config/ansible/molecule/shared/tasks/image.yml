@@ -10,7 +10,7 @@
   ansible.builtin.shell:
     cmd: |
       set -eo pipefail
-      systemctl start docker
+      systemctl enable --now docker
       programs='/bin/sh {{ image_programs | default('') }}'
       mkdir -p /root/image && cd /root/image
       cp --parents -Lr $(ldd /usr/bin/prometheus-alertmanager $programs | grep -oP '\s\K/\S+' | sort -u) \
