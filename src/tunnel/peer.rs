@@ -513,7 +513,8 @@ impl Peer {
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
         self.path.record_attempt();
-        let endpoint_count = self.path.rotation_len();
+        // While the TCP connection is in use, there is no next endpoint to hurry to.
+        let endpoint_count = if self.path.uses_tcp(cx.now) { 1 } else { self.path.rotation_len() };
         self.timers.initiation_sent(cx.now, endpoint_count, cx.rng);
         // This event is for users of the library; hushwire's own worker ignores it. It is raised
         // after two unanswered attempts per endpoint, and again after every four further attempts

@@ -86,6 +86,24 @@ fn rekey_takes_one_initiation_while_udp_is_blocked_for_the_responder() {
     assert_ne!(last_handshake(&net), before, "{}", net.report());
 }
 
+#[test]
+fn rekey_over_a_slow_connection_takes_one_initiation_despite_several_udp_endpoints() {
+    let mut net = Net::gossiping(2, Path { delay: (500, 500), ..Path::GOOD });
+    net.connect(true);
+    net.run(seconds(10));
+    net.open_stream(true);
+    net.run(seconds(10));
+    lose(&mut net, true, true);
+    net.set_endpoints(true, (1..=3).map(|host| ([203, 0, 113, host], PORT).into()).collect());
+    net.run(seconds(20));
+
+    let last_handshake = |net: &Net| net.wire.a.peer(net.wire.now, &net.wire.b).last_handshake;
+    let (before, drops) = (last_handshake(&net), net.drops());
+    net.run(seconds(125));
+    assert_ne!(last_handshake(&net), before, "{}", net.report());
+    assert_eq!(net.drops(), drops, "a response came after two newer initiations");
+}
+
 /// B's reports say that A's probes arrive, but not at which endpoint.
 #[test]
 fn tcp_stays_in_use_while_no_reply_shows_which_udp_endpoint_works() {
