@@ -72,6 +72,8 @@ impl Root {
         fs::copy("/bin/true", root.path("run/alertmanager")).unwrap();
         root.write("etc/flags", "--cluster.listen-address=192.0.2.1:9094\n");
         root.write("etc/sourced", "MORE=--cluster.listen-address=192.0.2.1:9094\n");
+        fs::create_dir(root.path("etc/more")).unwrap();
+        root.write("etc/more/a.env", "MORE=--cluster.listen-address=192.0.2.1:9094\n");
         root
     }
 
@@ -160,7 +162,7 @@ fn cluster_of_the_operator_stays_as_it_is() {
 }
 
 /// Each case has `ExecStart`, the script /etc/start, and whether they set a listen address.
-const INDIRECT_FLAGS: [(&str, &str, bool); 16] = [
+const INDIRECT_FLAGS: [(&str, &str, bool); 21] = [
     ("/run/alertmanager $ARGS $CLUSTER", "", true),
     ("/run/alertmanager $ARGS ${LISTEN}", "", true),
     ("/run/alertmanager $ARGS $FILE", "", true),
@@ -170,6 +172,11 @@ const INDIRECT_FLAGS: [(&str, &str, bool); 16] = [
     ("/etc/start", "exec /run/alertmanager $ARGS $CLUSTER", true),
     ("/usr/bin/nice /etc/start", ". /etc/sourced; exec /run/alertmanager $ARGS $MORE", true),
     ("/etc/start /run/alertmanager $ARGS", "exec \"$@\" \"$LISTEN\"", true),
+    ("/etc/start", ". \"$(dirname \"$0\")/sourced\"; exec /run/alertmanager $ARGS $MORE", true),
+    ("/etc/start", "D=/etc/more\n. $D/a.env\nexec /run/alertmanager $ARGS $MORE", true),
+    ("/etc/start", "for f in /etc/more/*.env; do\n. $f\ndone; exec /run/alertmanager $MORE", true),
+    ("/etc/start", "A=:1\nexec /run/alertmanager ${A:+--cluster.listen-address=$A}", true),
+    ("/etc/start", "f() {\necho --cluster.listen-address=\n}\nexec /run/alertmanager $(f)", true),
     ("/run/alertmanager $ARGS $OTHERS $UNSET", "", false),
     ("/bin/sh -c 'exec /run/alertmanager $$ARGS'", "", false),
     ("/etc/start $ARGS", "exec /run/alertmanager \"$@\"", false),
@@ -192,6 +199,28 @@ fn listen_address_from_a_variable_or_a_script_is_not_repeated() {
         root.program("hushwire.gone", "exit 127");
         fs::rename(root.path("bin/hushwire.gone"), root.path("bin/hushwire")).unwrap();
     }
+}
+
+#[test]
+fn script_that_only_mentions_the_listen_address_stays_on_the_overlay() {
+    let root = Root::with_variables();
+    for script in [
+        "echo \"note: put --cluster.listen-address into ARGS\" >&2\nexec /run/alertmanager $ARGS",
+        "exec /run/alertmanager $ARGS ${UNSET:+--cluster.listen-address=${UNSET}}",
+        "rm -f /etc/more/*.env\nexec /run/alertmanager $ARGS",
+    ] {
+        root.start_with("/etc/start", script);
+        assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"), "{script}");
+    }
+}
+
+#[test]
+fn log_names_the_line_that_keeps_a_unit_off_the_overlay() {
+    let root = Root::with_variables();
+    root.start_with("/etc/start", "exec /run/alertmanager ${FILE:+--cluster.listen-address=}");
+    let output = root.run(include_str!("../config/systemd/alertmanager-args"), &[], "");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("/etc/start, line 2 sets --cluster.listen-address"), "{said}");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 //! drop-in.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
@@ -37,7 +38,11 @@ fn has_marker() -> bool {
 
 /// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
 /// set address flags. This process must have the unit's environment.
-pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
+pub(crate) fn write_args(
+    mut args: &str,
+    overlay: impl FnOnce() -> Vec<String>,
+    warn: impl FnOnce(&dyn Display),
+) -> io::Result<()> {
     if has_marker() {
         let rest = args.strip_prefix(&format!("{LISTEN}="));
         args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
@@ -46,13 +51,15 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
     // If systemd does not respond, assume Debian's default command, which has no flags besides
     // `$ARGS`.
-    if let Ok(service) = Service::load(UNIT) {
-        if sets_listen_address(&service.words(), args) {
-            return Ok(());
-        }
+    let service = Service::load(UNIT).ok();
+    if let Some(service) = &service {
         given.extend(service.command().into_iter().map(OsString::from));
     }
     if !Flags::parse(&given).addresses().is_empty() {
+        return Ok(());
+    }
+    if let Some(source) = service.and_then(|unit| source_of_listen_address(&unit.words(), args)) {
+        warn(&format_args!("Alertmanager gets no flags of the overlay: {source} sets {LISTEN}"));
         return Ok(());
     }
 
@@ -64,9 +71,9 @@ pub(crate) fn write_args(mut args: &str, overlay: impl FnOnce() -> Vec<String>) 
     file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
 }
 
-/// Returns true if a command gets a listen address from a variable, an `@file` or a wrapper.
+/// Returns the variable, `@file` or wrapper from which a command gets a listen address.
 /// Alertmanager would refuse a second one.
-fn sets_listen_address(command: &[String], args: &str) -> bool {
+fn source_of_listen_address(command: &[String], args: &str) -> Option<String> {
     let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != "ARGS").collect();
     variables.push(("ARGS".into(), args.into()));
     let value_of = |name: &str| {
@@ -85,15 +92,18 @@ fn sets_listen_address(command: &[String], args: &str) -> bool {
         }
     }
     if expanded.is_empty() {
-        return false;
+        return None;
+    }
+    if Flags::parse(&expanded).value(LISTEN).is_some() {
+        return Some("a variable or an @file of its command".to_owned());
     }
 
     let search_path = OsString::from(value_of("PATH").unwrap_or_default());
     let environment = CommandEnvironment { search_path: &search_path, variables: &variables };
-    let wrapper = Invocation::parse(&expanded, &environment).wrapper;
     // Our launch script names the flag, but replaces a listen address among its arguments.
-    Flags::parse(&expanded).value(LISTEN).is_some()
-        || wrapper.is_some_and(|wrapper| wrapper.sets_listen_address(LAUNCH))
+    Invocation::parse(&expanded, &environment)
+        .wrapper?
+        .source_of_listen_address(LAUNCH, &environment)
 }
 
 /// Replaces each `$NAME` and `${NAME}` of a variable that is set. systemd or a shell may do that.

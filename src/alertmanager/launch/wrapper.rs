@@ -4,11 +4,12 @@
 //!
 //! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag
 //! counts as set if the wrapper's code mentions it anywhere, and the launcher adds no timer flags
-//! to a script. `systemd/launch.sh` searches the same text when the hushwire binary is missing.
+//! to a script. When the hushwire binary is missing, `systemd/launch.sh` searches the same text,
+//! except for files that only a pattern or another directory's variable names.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -154,12 +155,29 @@ impl Wrapper {
         self.may_set_flags
     }
 
-    /// Returns true if the wrapper gives Alertmanager a listen address besides its own arguments.
-    /// The file `ignored` does not count.
-    pub(crate) fn sets_listen_address(mut self, ignored: &str) -> bool {
-        self.lines.retain(|line| !line.place.starts_with(ignored));
-        self.place_of(LISTEN).is_some()
-            || self.lines.iter().any(|line| line.has_token("alertmanager-flags".as_ref()))
+    /// Returns where the wrapper gives Alertmanager a listen address besides its own arguments.
+    ///
+    /// Unlike [`Self::place_of`], this skips text that cannot reach Alertmanager: a message, and a
+    /// `${NAME:+…}` whose variable is not set. The file `ignored` does not count either.
+    pub(crate) fn source_of_listen_address(
+        mut self,
+        ignored: &str,
+        environment: &CommandEnvironment<'_>,
+    ) -> Option<String> {
+        self.lines.retain(|line| !line.place.starts_with(ignored) && !line.is_message());
+
+        let code: Vec<_> = self.lines.iter().map(|line| line.text.clone()).collect();
+        let may_be_set = |name: &str| {
+            environment.variables.iter().any(|(found, value)| found == name && !value.is_empty())
+                || code.iter().any(|text| may_assign(text, name))
+        };
+        for line in &mut self.lines {
+            line.text = without_unused_alternatives(&line.text, may_be_set);
+        }
+
+        let calls_hushwire = |line: &&Line| line.has_token("alertmanager-flags".as_ref());
+        let line = self.line_with(LISTEN).or_else(|| self.lines.iter().find(calls_hushwire))?;
+        Some(line.place.clone())
     }
 
     /// Returns why adding a flag to the wrapper's command could keep Alertmanager from starting.
@@ -239,6 +257,7 @@ impl Wrapper {
     /// calls.
     fn read_included_sources(&mut self, scripts: &[PathBuf], environment: &CommandEnvironment<'_>) {
         let directory = scripts.last().and_then(|path| path.parent()).unwrap_or(Path::new(""));
+        let mut directories = vec![directory.to_owned()];
         let mut files: BTreeSet<_> = scripts.iter().cloned().collect();
         let mut variables: Vec<_> = environment.variables.iter().collect();
 
@@ -258,7 +277,12 @@ impl Wrapper {
                 let value = value.to_string_lossy();
                 added.extend(value.split_whitespace().map(|word| Line::new(&place, word)));
             }
-            for path in line.included_files(directory, environment.search_path) {
+            for directory in added.iter().chain([line]).flat_map(Line::directories) {
+                if directories.len() < MAX_FILES && !directories.contains(&directory) {
+                    directories.push(directory);
+                }
+            }
+            for path in line.included_files(&directories, environment.search_path) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
                     // Scripts often skip a file that they cannot read, so an error here must not
                     // keep the launcher from adding its flags.
@@ -337,6 +361,16 @@ impl Line {
         tokens(&self.text).any(|token| name == token)
     }
 
+    /// Returns true if the line only prints a sentence, which cannot be an argument.
+    fn is_message(&self) -> bool {
+        let Some(("echo" | "logger", rest)) = self.text.trim().split_once(' ') else {
+            return false;
+        };
+        let rest = rest.replace(">&2", "").replace(['"', '\''], "");
+        let first_word = rest.split_whitespace().next().unwrap_or_default().trim_end_matches(':');
+        first_word.chars().all(char::is_alphabetic) && !rest.contains(['>', '|', ';', '&', '\\'])
+    }
+
     /// Returns advice on how to insert `launcher` into this line; `None` unless the line seems to
     /// start Alertmanager.
     fn advice(&self, launcher: &str) -> Option<String> {
@@ -358,9 +392,16 @@ impl Line {
         ))
     }
 
-    /// Returns the text files that this line executes or reads. Each file name is also looked up in
-    /// `directory`, because the path in the line may contain a variable that we cannot expand.
-    fn included_files(&self, directory: &Path, search_path: &OsStr) -> Vec<PathBuf> {
+    /// Returns the directories that this line names by an absolute path.
+    fn directories(&self) -> impl Iterator<Item = PathBuf> {
+        tokens(&self.text).map(PathBuf::from).filter(|path| path.is_absolute() && path.is_dir())
+    }
+
+    /// Returns the text files that this line executes or reads.
+    ///
+    /// A path may contain a variable that we cannot expand, so its file name is also looked up in
+    /// `directories`. The first of those is the script's own, in which every name is looked up.
+    fn included_files(&self, directories: &[PathBuf], search_path: &OsStr) -> Vec<PathBuf> {
         // Ignore everything after `>`: an output file may hold the flags of the last start.
         let code = self.text.split('>').next().unwrap_or_default();
         let reads_files =
@@ -369,18 +410,64 @@ impl Line {
         let mut files = Vec::new();
         for token in tokens(code) {
             let path = Path::new(token.trim_start_matches('@'));
-            let beside = directory.join(path.file_name().unwrap_or_default());
-            for path in [path, &beside] {
+            let name = path.file_name().unwrap_or_default();
+            let count = if token.contains('/') && code.contains('$') { usize::MAX } else { 1 };
+            let guesses = directories.iter().take(count).map(|directory| directory.join(name));
+            for path in guesses.chain([path.to_owned()]) {
                 files.extend(executable(path.as_os_str(), search_path));
                 if reads_files {
-                    files.push(path.to_owned());
+                    files.push(path);
                 }
             }
+        }
+        if reads_files || tokens(code).any(|token| token == "for") {
+            files.extend(code.split([' ', ';']).flat_map(|word| matching_files(word, directories)));
         }
 
         files.retain(|path| path.is_file() && !is_elf(path));
         files
     }
+}
+
+/// Returns the files that a word such as `/etc/conf.d/*.env` matches. A directory that contains a
+/// variable is looked up with each of `directories` as that variable's value.
+fn matching_files(word: &str, directories: &[PathBuf]) -> Vec<PathBuf> {
+    let word = word.replace(['"', '\''], "");
+    let Some((directory, suffix)) = word.split_once("/*") else { return Vec::new() };
+    let below = match directory.rsplit_once('$') {
+        Some((_, variable)) => variable.split_once('/').unwrap_or_default().1,
+        None => directory,
+    };
+
+    // Joining an absolute path yields that path.
+    let searched: BTreeSet<_> = directories.iter().map(|parent| parent.join(below)).collect();
+    let entries = searched.iter().flat_map(fs::read_dir).flatten().flatten();
+    entries
+        .map(|entry| entry.path())
+        .filter(|path| path.to_string_lossy().ends_with(suffix))
+        .collect()
+}
+
+/// Returns true if a line of shell code names a variable other than to read it.
+fn may_assign(text: &str, name: &str) -> bool {
+    let reads = [format!("${name}"), format!("${{{name}}}"), format!("${{{name}:+")];
+    reads.iter().fold(text.to_owned(), |text, read| text.replace(read, "")).contains(name)
+}
+
+/// Returns a line of shell code without each `${NAME:+…}` whose variable cannot be set.
+fn without_unused_alternatives(text: &str, may_be_set: impl Fn(&str) -> bool) -> String {
+    let mut parts = text.split("${");
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_name = |name: &str| name.starts_with(char::is_alphabetic) && !name.contains('}');
+        match part.split_once(":+") {
+            Some((name, rest)) if is_name(name) && !may_be_set(name) => {
+                kept += rest.split_once('}').unwrap_or_default().1;
+            }
+            _ => kept += &format!("${{{part}"),
+        }
+    }
+    kept
 }
 
 /// Returns true if a text names an address flag, however it is quoted or put together.

@@ -64,7 +64,7 @@ pub(super) fn run(
             let mut environment = environment.clone();
             environment.config.credentials_directory = None;
             environment.state_directory = None;
-            debian::write_args(args, || overlay_flags(&environment))
+            debian::write_args(args, || overlay_flags(&environment), warn)
         }
     }
     .map_err(Failure::failed)
