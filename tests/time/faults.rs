@@ -21,6 +21,8 @@ use crate::wire::{Delivery, kind};
 
 /// The time after a fault from which the tunnel must work.
 const RECOVERY: Duration = seconds(10);
+/// The silence after which a device tests a peer that seems to send no keepalives.
+const PASSIVE_SILENCE: Duration = seconds(30);
 /// The silence after which the peer takes a path for dead.
 const MAX_PAUSE: Duration = millis(1250);
 /// The age of a session at which it is replaced.
@@ -44,7 +46,7 @@ const TICK: Duration = millis(100);
 #[test]
 fn tunnel_keeps_its_promises_under_random_faults() {
     let first = seed("faults", 0);
-    (first..first + 250).for_each(play);
+    (first..first + 300).for_each(play);
 }
 
 #[test]
@@ -147,6 +149,11 @@ struct Simulation {
     next_packet: Duration,
     /// From this time on, the tunnel must work; `None` during a fault.
     works_from: Option<Duration>,
+    /// True if only the keepalives of B have been lost, and the tunnel has not worked since. A then
+    /// takes B for another WireGuard, which sends none.
+    may_b_seem_passive: bool,
+    /// Until this time, A may overlook a restart of B.
+    restart_overlooked_until: Duration,
     expected: VecDeque<Expected>,
     /// The gossip that the earlier processes of A and of B have resent.
     resent_before_restart: [u64; 2],
@@ -173,6 +180,8 @@ impl Simulation {
             packet_interval,
             next_packet: Duration::ZERO,
             works_from: Some(RECOVERY),
+            may_b_seem_passive: false,
+            restart_overlooked_until: Duration::ZERO,
             expected: VecDeque::new(),
             resent_before_restart: [0; 2],
             net,
@@ -192,7 +201,7 @@ impl Simulation {
         self.run(duration)?;
         self.apply(Change::Link(Link::Healthy));
 
-        self.run(RECOVERY)?;
+        self.run(self.recovery())?;
         for _ in 0..2 {
             let before = self.last_handshake();
             // An idle initiator notices the age at its next keepalive, and may then try a dead
@@ -235,10 +244,14 @@ impl Simulation {
     fn apply(&mut self, change: Change) {
         let now = self.net.now();
         write!(self.story, "\n{:9.3} s  {change:?}", now.as_secs_f64()).unwrap();
+        self.may_b_seem_passive &= self.works_from.is_none_or(|from| now < from);
         match change {
             Change::Link(link) if link == self.link => return,
             Change::Link(link) => self.set_link(link),
             Change::Restart(end) => {
+                if end == End::B && self.may_b_seem_passive {
+                    self.restart_overlooked_until = now + PASSIVE_SILENCE;
+                }
                 self.resent_before_restart[end as usize] = self.resent(end);
                 self.close_standby();
                 self.net.restart_without_endpoint(end.is_a(), Duration::ZERO);
@@ -266,12 +279,23 @@ impl Simulation {
             Link::UdpBlocked(_) => self.standby.is_some(),
             _ => false,
         };
-        self.works_from = has_lossless_path.then_some(now + RECOVERY);
+        self.works_from = has_lossless_path.then_some(now + self.recovery());
         self.expected.clear();
+    }
+
+    /// Returns [`RECOVERY`], but more for a limit that the protocol page states: a restarted
+    /// B that cannot reach A must wait until A notices the restart.
+    fn recovery(&self) -> Duration {
+        if self.endpoints[End::B as usize].contains(&self.net.wire.a.address) {
+            return RECOVERY;
+        }
+        RECOVERY + self.restart_overlooked_until.saturating_sub(self.net.now())
     }
 
     fn set_link(&mut self, link: Link) {
         self.link = link;
+        self.may_b_seem_passive |=
+            matches!(link, Link::Losing("keepalive", direction) if direction.includes(false));
         let path = Path { delay: self.net.path.delay, ..Path::GOOD };
         self.net.path = match link {
             Link::Lossy(loss) => Path { loss, ..path },
