@@ -523,6 +523,16 @@ fn init_refuses_a_directory_and_names_a_file_in_it() {
 }
 
 #[test]
+fn init_never_advises_to_move_the_key_of_another_instance() {
+    let scratch = Scratch::new();
+    assert_code(&init_in(&scratch, "hushwire.toml"), 0);
+    let output = init_in(&scratch, "office.toml");
+    assert_code(&output, 1);
+    let said = text(&output.stderr);
+    assert!(said.contains("hushwire genkey --out office.key") && !said.contains("move"), "{said}");
+}
+
+#[test]
 fn init_refuses_a_file_that_names_another_key() {
     let scratch = Scratch::new();
     std::fs::create_dir(scratch.path("etc")).unwrap();

@@ -321,13 +321,19 @@ fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Resu
             config.display()
         );
     }
-    if config.file_name().is_some_and(|name| name != DEFAULT_FILE_NAME) {
-        notes += "For a second instance, keep this key, and set private_key_file in its file.\n";
-    }
+    // With another file name, the key may belong to another instance.
+    let advice = if config.file_name().is_some_and(|name| name != DEFAULT_FILE_NAME) {
+        format!(
+            "A second instance needs a key of its own, which private_key_file must name:\n    \
+             hushwire genkey --out {}",
+            shell::quote(config.with_extension("key"))
+        )
+    } else {
+        "For a new identity, move that file away and run this again.".to_owned()
+    };
     Err(Failure::failed(format_args!(
         "{} exists: it is the identity of this machine, which its peers know.\n{notes}\
-         To see only its public key, run `hushwire pubkey < {}`.\n\
-         For a new identity, move that file away and run this again.",
+         To see only its public key, run `hushwire pubkey < {}`.\n{advice}",
         path.display(),
         shell::quote(path)
     )))
