@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::civil::{Date, Time, Weekday};
+use jiff::civil::{Date, DateTime, Time, Weekday};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Span, Timestamp};
 
@@ -81,6 +81,18 @@ pub(crate) fn parse(text: &str, now: u64, local: &TimeZone) -> Result<RangeInclu
         let name = zone_name.unwrap_or_default();
         return Err(format!("the UTC offset does not match the time zone {name}; leave one out"));
     }
+    // In summer, `12:00 CET` can be meant literally, or as local time.
+    let local_name = local.to_offset_info(timestamp(at.cast_signed()));
+    if let (TimeArg::Civil { offset: None, .. }, Some(name)) = (time, zone_name)
+        && local_offset(name, now, local).is_some()
+        && !local_name.abbreviation().eq_ignore_ascii_case(name)
+    {
+        return Err(format!(
+            "this machine had {} then, and not {name};\n  \
+             leave the zone out for local time, or write an offset such as +0100",
+            local_name.abbreviation()
+        ));
+    }
     let is_minute = matches!(time, TimeArg::Civil { has_seconds: false, .. });
     Ok(at..=if is_minute { at + 59 } else { at })
 }
@@ -144,7 +156,11 @@ impl TimeArg {
     /// Parses a time. Also returns the word that may name a zone, unless that word is a known
     /// abbreviation of the text's UTC offset. The caller must not ignore the word.
     pub(crate) fn parse(text: &str) -> Result<(Self, Option<&str>), String> {
-        let words = text.split(|c: char| c.is_whitespace() || ",\"'[]()".contains(c));
+        let words = text.split(|c: char| c.is_whitespace() || "\"'[]()".contains(c));
+        let words = words.flat_map(|word| {
+            let is_whole = has_decimal_comma(word);
+            word.split(move |c| c == ',' && !is_whole)
+        });
         let words = words.filter(|word| !is_monotonic_clock(word)).map(strip_key);
         let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
         if let Some(time) = parse_unix(&words).or_else(|| parse_relative(&words)) {
@@ -227,16 +243,10 @@ fn latest_occurrence(
 
 /// Returns the zone for an abbreviation such as `CET`, or a name such as `Europe/Berlin`.
 fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String> {
-    // Prefer the local zone's own abbreviations. Sample four times of the year, to find both its
-    // standard time and its daylight saving time.
-    let seasons = (0..4).map(|quarter| timestamp(now.cast_signed() - quarter * 91 * DAY));
-    let mut infos = seasons.map(|at| local.to_offset_info(at));
-    let local_offset =
-        infos.find(|info| info.abbreviation().eq_ignore_ascii_case(name)).map(|info| info.offset());
     let common_offset = ABBREVIATIONS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
     let common_offset =
         common_offset.and_then(|&(_, minutes)| Offset::from_seconds(minutes * 60).ok());
-    match local_offset.or(common_offset) {
+    match local_offset(name, now, local).or(common_offset) {
         Some(offset) => Ok(TimeZone::fixed(offset)),
         None => TimeZone::get(name).map_err(|_| {
             format!(
@@ -247,11 +257,27 @@ fn named_zone(name: &str, now: u64, local: &TimeZone) -> Result<TimeZone, String
     }
 }
 
+/// Returns the offset of one of the local zone's own abbreviations.
+fn local_offset(name: &str, now: u64, local: &TimeZone) -> Option<Offset> {
+    // Sample four times of the year, to find both its standard time and its daylight saving time.
+    let seasons = (0..4).map(|quarter| timestamp(now.cast_signed() - quarter * 91 * DAY));
+    let mut infos = seasons.map(|at| local.to_offset_info(at));
+    infos.find(|info| info.abbreviation().eq_ignore_ascii_case(name)).map(|info| info.offset())
+}
+
 /// Returns each offset for which an abbreviation can stand.
 fn meanings(name: &str) -> impl Iterator<Item = Offset> {
     let all = ABBREVIATIONS.iter().chain(AMBIGUOUS_ABBREVIATIONS);
     all.filter(move |(known, _)| known.eq_ignore_ascii_case(name))
         .filter_map(|(_, minutes)| Offset::from_seconds(minutes * 60).ok())
+}
+
+/// Returns true for `2026-12-22T03:12:31,123+01:00`, as `date -Ins` prints it.
+fn has_decimal_comma(word: &str) -> bool {
+    let Some((time, fraction)) = word.split_once(',') else { return false };
+    time.parse::<DateTime>().is_ok()
+        && time.matches(':').count() == 2
+        && fraction.starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// Returns true for the monotonic clock that Go appends to a time, such as `m=+1.5`.
@@ -340,7 +366,7 @@ impl<'a> Fields<'a> {
             i8::try_from(names.split(' ').position(|name| name.starts_with(abbreviation))?).ok()
         };
         if word.starts_with(|c: char| c.is_ascii_digit()) {
-            return if may_be_range(word) { None } else { self.add_numeric(word) };
+            return if self.may_be_range(word) { None } else { self.add_numeric(word) };
         }
         if let Some(offset) = parse_offset(&lower) {
             // Accept the same offset twice: Go prints `-0300 -03` for a zone without a name.
@@ -366,7 +392,7 @@ impl<'a> Fields<'a> {
     }
 
     fn add_numeric(&mut self, word: &'a str) -> Option<()> {
-        let end = word.find(|c: char| !c.is_ascii_digit() && !":.".contains(c));
+        let end = word.find(|c: char| !c.is_ascii_digit() && !":.,".contains(c));
         let (clock, suffix) = word.split_at(end.unwrap_or(word.len()));
         if clock.contains(':') {
             let parts: Option<Vec<_>> = strip_fraction(clock)?.split(':').map(number).collect();
@@ -397,12 +423,23 @@ impl<'a> Fields<'a> {
         set(&mut self.day, number(day)?)
     }
 
+    /// Returns true for `03:00-04:00` or `09:00-10`, which can be a range or a time with an offset.
+    /// Programs print such an offset only after a full date, and then after a `T` or after seconds.
+    fn may_be_range(&self, word: &str) -> bool {
+        let Some((start, end)) = word.split_once('-') else { return false };
+        let count = |text: &str| {
+            text.split(':').try_fold(0, |count, part| number::<u8>(part).and(Some(count + 1)))
+        };
+        let is_start = count(start) == Some(2) || count(start) == Some(3) && self.year.is_none();
+        is_start && (count(end) == Some(2) || end.len() <= 2 && count(end) == Some(1))
+    }
+
     /// Returns why a word cannot be added, or without a word, why the fields are not a time.
     fn explain(&self, word: Option<&str>) -> String {
         let has_clock = |word: &str| word.starts_with(char::is_numeric) && word.contains(':');
         let is_range = |word: &str| match word.rsplit_once(['-', '–', '/']) {
             Some((start, end)) if start.contains(':') && has_clock(end) => true,
-            _ => may_be_range(word) || has_clock(word) && self.clock.is_some(),
+            _ => self.may_be_range(word) || has_clock(word) && self.clock.is_some(),
         };
         // Blame an unknown word first. In another language, it can be why a later word is invalid.
         let is_unknown = |name: &&str| !name.contains('/') && meanings(name).next().is_none();
@@ -451,17 +488,6 @@ fn is_ambiguous_date(word: &str) -> bool {
     matches!(parts.as_deref(), Some([first @ 1..=12, second @ 1..=12, _]) if first != second)
 }
 
-/// Returns true for `03:00-04:00` or `09:00-10`, which can be a range or a time with an offset.
-/// Programs print an offset only after seconds, or after a date and a `T`.
-fn may_be_range(word: &str) -> bool {
-    let Some((start, end)) = word.split_once('-') else { return false };
-    let is_minute = |text: &str| {
-        text.split_once(':')
-            .is_some_and(|(hour, minute)| number::<u8>(hour).and(number::<u8>(minute)).is_some())
-    };
-    is_minute(start) && (is_minute(end) || end.len() <= 2 && number::<u8>(end).is_some())
-}
-
 /// Parses `z`, `utc`, `+01`, `-0500`, `+05:30` or `gmt+1`, in lower case.
 fn parse_offset(word: &str) -> Option<Offset> {
     let after_name = ["utc", "gmt", "z"].iter().find_map(|name| word.strip_prefix(name));
@@ -491,7 +517,7 @@ fn parse_offset(word: &str) -> Option<Offset> {
 
 /// Returns a number or a time of day without its fraction of a second.
 fn strip_fraction(text: &str) -> Option<&str> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     fraction.bytes().all(|byte| byte.is_ascii_digit()).then_some(whole)
 }
 
@@ -544,6 +570,7 @@ mod tests {
             "Dec 22 04:12:31",
             "Dec 22 04:12:31.123456",
             "2026-12-22T04:12:31+0100",
+            "2026-12-22T04:12:31,123456789+01:00",
             "Tue 2026-12-22 04:12:31 CET",
             "Tue Dec 22 04:12:31 AM CET 2026",
             "Tue, 22 Dec 2026 03:12:31 GMT",
@@ -629,7 +656,7 @@ mod tests {
         let ranges = [
             "19:25-19:35", "2025-12-23 19:25-19:35", "2025-12-23T19:25-19:35", "03:00-04:00",
             "23:30-00:00", "9:00-10", "09:25:00-09:35", "19:25:00-19:35:00", "19:25–19:35",
-            "19:25 to 19:35", "03:12 04:12", "03:00-04:00 UTC",
+            "19:25 to 19:35", "03:12 04:12", "03:00-04:00 UTC", "09:25:00-09:30", "09:25:00-10:00",
         ];
         for text in ranges {
             assert_eq!(refusal(text), TIME_RANGE, "{text}");
@@ -649,6 +676,8 @@ mod tests {
             ("19:30 +0300 IST", "\"IST\" is unknown or ambiguous"),
             ("19:30 -19:35", "cannot parse \"-19:35\""),
             ("19:30 +1935", "cannot parse \"+1935\""),
+            ("2026-07-01 12:00 CET", "had CEST then, and not CET"),
+            ("Dec 22 12:00 cest", "had CET then, and not cest"),
             ("Mon 2026-12-22 03:12", WRONG_WEEKDAY),
             ("Mon Dec 22 03:12", WRONG_WEEKDAY),
             ("1,5 h ago", "cannot parse"),

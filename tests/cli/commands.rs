@@ -342,6 +342,17 @@ fn repeated_init_prints_the_same_output_unless_the_key_is_invalid() {
 }
 
 #[test]
+fn local_time_is_refused_in_a_zone_that_is_not_installed() {
+    let output = Command::new(env!("CARGO_BIN_EXE_hushwire"))
+        .args(["doctor", "--interface", "no-such0", "--at", "03:12"])
+        .env("TZ", "Not/Installed")
+        .output()
+        .unwrap();
+    assert_code(&output, 2);
+    assert!(text(&output.stderr).contains("\"Not/Installed\", which is not installed"));
+}
+
+#[test]
 fn doctor_without_a_file_says_where_to_get_one() {
     let scratch = Scratch::new();
     let output =

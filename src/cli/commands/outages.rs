@@ -35,14 +35,23 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
     // Parse the time first, so that a mistyped time is reported even if hushwire is not running.
-    TimeArg::parse(given).map_err(invalid)?;
+    let is_local = matches!(
+        TimeArg::parse(given).map_err(invalid)?,
+        (TimeArg::Civil { offset: None, .. }, None)
+    );
+    let zone = match local_zone() {
+        Err(name) if is_local => {
+            return Err(invalid(format!(
+                "TZ names {name:?}, which is not installed;\n  add an offset such as +0100, or UTC"
+            )));
+        }
+        zone => zone.unwrap_or(TimeZone::UTC),
+    };
 
     let interface = interface_name(running)?;
     let to_failure = |error| unreachable_failure(error, running, deployment);
     let now = fetch_status(&interface).map_err(to_failure)?.time as u64;
 
-    // A container image has no zone files, so `TZ` may name a zone that cannot be found.
-    let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     let (at, last_second) = time::parse(given, now, &zone).map_err(invalid)?.into_inner();
     let to = now.min(at + GROUP_INTERVAL + MARGIN);
     let from = at.saturating_sub(GROUP_INTERVAL);
@@ -59,4 +68,15 @@ pub(super) fn run(
     out.flush()?;
 
     if report.is_healthy { Ok(()) } else { Err(Failure::failed(verdict(&report, window, &zone))) }
+}
+
+/// Returns the local time zone, or the value of `TZ` if that names an unknown one. A container
+/// image has no zone files.
+fn local_zone() -> Result<TimeZone, String> {
+    TimeZone::try_system().or_else(|_| match std::env::var("TZ") {
+        Ok(name) if !["", "Etc/UTC", "Etc/GMT", "GMT", ":/etc/localtime"].contains(&&*name) => {
+            Err(name)
+        }
+        _ => Ok(TimeZone::UTC),
+    })
 }

@@ -316,5 +316,5 @@ fn window_and_time_zone_are_printed() {
     let unknown = window("UTC", "2025-01-22 03:12 Europe/Atlantis");
     assert!(unknown.contains("\"Europe/Atlantis\" is unknown"), "{unknown}");
     let utc = "window: 2025-01-22 03:07:00 to 03:18:00 UTC";
-    assert_eq!(window("Not/Installed", "2025-01-22 03:12"), utc);
+    assert_eq!(window("Not/Installed", "2025-01-22 03:12 UTC"), utc);
 }
