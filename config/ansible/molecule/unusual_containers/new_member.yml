@@ -37,7 +37,7 @@
     - name: The playbook says to stop the container
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:
-        fails_with: docker stop
+        fails_with: Stop the container before you repeat it
 
     - name: Correct the script, and follow that advice
       ansible.builtin.shell: sed -i s/wrong/bin/ /etc/alertmanager/start.sh && docker stop alertmanager # noqa: command-instead-of-module

@@ -23,7 +23,7 @@
           Alertmanager on {{ inventory_hostname }}
           {{ 'does not run' if _hushwire_report.member.state == 'none' else 'runs outside the overlay' }}.
           Your task must start it through the launcher. Read its log, run `hushwire doctor` there, and repeat the run.
-          {% if _hushwire_has_container %}Stop the container before you repeat it, with `docker stop`: your task may not
+          {% if _hushwire_has_container %}Stop the container before you repeat it: your task may not
           restart it for a corrected start script, and the run would fail again.{% endif %}
       when: _hushwire_report.member.state != 'overlay'
 
