@@ -14,6 +14,23 @@
         mode: "0644"
       delegate_to: localhost
 
+    - name: Write an inventory with two overlays
+      ansible.builtin.copy:
+        dest: "{{ scratch }}/overlays.ini"
+        content: |
+          [production]
+          machine1.example.org hushwire_group=production
+          [staging]
+          machine2.example.org hushwire_group=staging
+        mode: "0644"
+      delegate_to: localhost
+
+    - name: A quick restart refuses them
+      ansible.builtin.import_tasks: ../shared/tasks/run_rollback.yml
+      vars:
+        typed: "{{ blocks['block:ansible-rollback-run'] | trim }} -i overlays.ini -e hushwire_quick_restart=true"
+        fails_at: Refuse a quick restart of several overlays at once
+
     - name: The run refuses while only its tunnel answers
       ansible.builtin.import_tasks: ../shared/tasks/run_rollback.yml
       vars:
@@ -40,7 +57,7 @@
         typed: "{{ limited }}"
         fails_at: "{{ refusal }}"
 
-    - name: Neither run has turned strict off
+    - name: No run has turned strict off
       ansible.builtin.command: grep ^strict /etc/hushwire/hushwire.toml
       changed_when: false
 

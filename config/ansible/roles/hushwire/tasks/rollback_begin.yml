@@ -1,5 +1,13 @@
 ---
 # Step 1 of rollback.yml, for all machines at once. It restarts no Alertmanager.
+- name: Refuse a quick restart of several overlays at once
+  ansible.builtin.fail:
+    msg: >-
+      This play has several overlays, and a quick restart would check only one member before all others restart.
+      Run it for one at a time, as with --limit {{ hushwire_group }}. No Alertmanager was changed.
+  when: hushwire_quick_restart | bool and ansible_play_hosts_all | difference(groups[hushwire_group]) != []
+  any_errors_fatal: true
+
 - name: Require that each member outside this run is down
   vars:
     left_out: "{{ groups[hushwire_group] | reject('in', ansible_play_hosts_all) | reject('in', without_member) | list }}"
