@@ -59,7 +59,7 @@ pub(crate) fn write_args(
         return Ok(());
     }
     if let Some(source) = service.and_then(|unit| source_of_listen_address(&unit.words(), args)) {
-        warn(&format_args!("Alertmanager gets no flags of the overlay: {source} sets {LISTEN}"));
+        warn(&format_args!("Alertmanager keeps its own cluster flags: {source} sets {LISTEN}"));
         return Ok(());
     }
 
