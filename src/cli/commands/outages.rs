@@ -5,8 +5,8 @@ use std::io::Write;
 use jiff::tz::TimeZone;
 
 use super::{Failure, interface_name, unreachable_failure};
-use crate::cli::Running;
 use crate::cli::render::outages::{render, verdict};
+use crate::cli::{Running, variables};
 use crate::control::uapi::{fetch_outages, fetch_status};
 use crate::deployment::Deployment;
 use crate::health::outages::report::{OutageReport, Window};
@@ -73,8 +73,8 @@ pub(super) fn run(
 /// Returns the local time zone, or the value of `TZ` if that names an unknown one. A container
 /// image has no zone files.
 fn local_zone() -> Result<TimeZone, String> {
-    TimeZone::try_system().or_else(|_| match std::env::var("TZ") {
-        Ok(name) if !["", "Etc/UTC", "Etc/GMT", "GMT", ":/etc/localtime"].contains(&&*name) => {
+    TimeZone::try_system().or_else(|_| match variables::text("TZ") {
+        Some(name) if !["Etc/UTC", "Etc/GMT", "GMT", ":/etc/localtime"].contains(&&*name) => {
             Err(name)
         }
         _ => Ok(TimeZone::UTC),
