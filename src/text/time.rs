@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::civil::{Date, DateTime, Time, Weekday};
+use jiff::civil::{Date, Time, Weekday};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Span, Timestamp};
 
@@ -275,9 +275,10 @@ fn meanings(name: &str) -> impl Iterator<Item = Offset> {
 /// Returns true for `2026-12-22T03:12:31,123+01:00`, as `date -Ins` prints it.
 fn has_decimal_comma(word: &str) -> bool {
     let Some((time, fraction)) = word.split_once(',') else { return false };
-    time.parse::<DateTime>().is_ok()
-        && time.matches(':').count() == 2
-        && fraction.starts_with(|c: char| c.is_ascii_digit())
+    let has_seconds = time.split_once('T').is_some_and(|(date, clock)| {
+        date.len() == "2026-12-22".len() && clock.len() == "03:12:31".len()
+    });
+    has_seconds && fraction.starts_with(|c: char| c.is_ascii_digit())
 }
 
 /// Returns true for the monotonic clock that Go appends to a time, such as `m=+1.5`.
