@@ -163,8 +163,8 @@ pub(crate) fn may_be_member(process: Process, listeners: &[Listener], port: u16)
         return others.is_empty() && !processes().is_empty();
     }
 
-    // Without any Alertmanager, the member may be another program, such as Grafana. Such a program
-    // must have the port for both TCP and UDP.
+    // Without any Alertmanager, the member may be another program, such as Grafana. It counts only
+    // if it listens on the gossip port by both TCP and UDP.
     let own = || listeners.iter().filter(|listener| listener.process == Some(process));
     let has =
         |is_tcp| own().any(|listener| listener.address.port() == port && listener.is_tcp == is_tcp);

@@ -435,7 +435,8 @@ impl<'a> Fields<'a> {
         is_start && (count(end) == Some(2) || end.len() <= 2 && count(end) == Some(1))
     }
 
-    /// Returns why a word cannot be added, or without a word, why the fields are not a time.
+    /// Returns the error for a word that cannot be added. For `None`, it returns the error for
+    /// fields that form no time.
     fn explain(&self, word: Option<&str>) -> String {
         let has_clock = |word: &str| word.starts_with(char::is_numeric) && word.contains(':');
         let is_range = |word: &str| match word.rsplit_once(['-', '–', '/']) {

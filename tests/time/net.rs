@@ -250,7 +250,7 @@ impl Net {
         self.carry();
     }
 
-    /// Closes the TCP connection at both ends. What it still carries is lost.
+    /// Closes the TCP connection at both ends. Datagrams in flight on it are lost.
     pub fn close_stream(&mut self) {
         self.flight.retain(|Reverse(flying)| flying.to.port() != TCP_PORT);
         self.wire.a.device.close_stream(STREAM);

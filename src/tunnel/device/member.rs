@@ -1,5 +1,5 @@
-//! What the device does for the local Alertmanager: it inspects its packets, ends its connection
-//! attempts, sends its leave messages, and hands its gossip over to the next device.
+//! The device's work for the local Alertmanager: packet inspection, connection resets, leave
+//! messages, and the handover of gossip to the next device.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
