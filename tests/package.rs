@@ -22,6 +22,12 @@ public_key = \"Bn2v43Bk2iy/n1AVpHE8JcS+GfQohgd3xW+gqi++HzM=\"
 allowed_ips = ['10.99.0.2']
 ";
 
+const ALERTMANAGER_ARGS: &str = include_str!("../config/systemd/alertmanager-args");
+/// A file with the name of its first argument has the answer.
+const SYSTEMCTL: &str = r#"echo "$@" >>"$ROOT/asked"
+[ "$2" = --value ] && keep="s/^$4=//p" || keep=p
+sed -n "$keep" "$ROOT/$1" 2>/dev/null || true"#;
+
 /// The root of a machine.
 struct Root {
     directory: TempDir,
@@ -38,14 +44,7 @@ impl Root {
             fs::create_dir_all(root.path(folder)).unwrap();
         }
         std::os::unix::fs::symlink(hushwire, root.path("bin/hushwire")).unwrap();
-        // Debian's awk is a link through /etc, which this root replaces.
-        let awk = fs::canonicalize("/usr/bin/awk").unwrap();
-        std::os::unix::fs::symlink(awk, root.path("bin/awk")).unwrap();
-        // A file with the name of its first argument has the answer.
-        root.program(
-            "systemctl",
-            "echo \"$@\" >>\"$ROOT/asked\"; cat \"$ROOT/$1\" 2>/dev/null || true",
-        );
+        root.program("systemctl", SYSTEMCTL);
         root.program("firewall-cmd", "exit 1");
         root.program("docker", "exit 1");
         root.program("prometheus-alertmanager", "");
@@ -77,14 +76,34 @@ impl Root {
         root
     }
 
-    /// Sets the unit's `ExecStart`, and the text of the script /etc/start.
+    /// Sets the unit's `ExecStart`, and the text of the script /etc/start. The unit has no
+    /// `Restart=`.
     fn start_with(&self, command: &str, script: &str) {
         self.program("../etc/start", script);
         self.write("etc/unit", &format!("[Service]\nExecStart={command}\n"));
         let program = command.split(' ').next().unwrap();
         let shown = format!("{{ path={program} ; argv[]={} ; }}", command.replace('\'', ""));
         let unit = "Id=a.service\nLoadState=loaded\nFragmentPath=/etc/unit";
-        self.write("show", &format!("{unit}\nExecStart={shown}"));
+        self.write("show", &format!("{unit}\nExecStart={shown}\n"));
+    }
+
+    /// Adds properties of the unit.
+    fn show(&self, properties: &str) {
+        self.write("show", &(fs::read_to_string(self.path("show")).unwrap() + properties));
+    }
+
+    /// Starts the unit by hand, and then as systemd does after a failure that has logged `journal`.
+    /// Returns the $ARGS of that second start.
+    fn flags_after_restart(&self, script: &str, journal: &str) -> String {
+        self.start_with("/etc/start", script);
+        self.show("Restart=on-failure\nNRestarts=0\n");
+        assert_eq!(self.flags_after_start("-x"), format!("{FLAGS} -x"), "{script}");
+
+        self.write("journal", journal);
+        self.program("journalctl", "[ $1 = --sync ] || cat \"$ROOT/journal\"");
+        self.start_with("/etc/start", script);
+        self.show("Restart=on-failure\nNRestarts=1\n");
+        self.flags_after_start("-x")
     }
 
     fn install_launch_script(&self) {
@@ -126,8 +145,7 @@ impl Root {
     /// the same rules.
     fn flags_after_start(&self, flags: &str) -> String {
         let _ = fs::remove_file(self.path("run/hushwire-alertmanager"));
-        let script = include_str!("../config/systemd/alertmanager-args");
-        let output = self.run(script, &[], flags);
+        let output = self.run(ALERTMANAGER_ARGS, &[], flags);
         assert!(output.status.success(), "{output:?}");
         let read = "file=$ROOT/run/hushwire-alertmanager; [ ! -e \"$file\" ] || . \"$file\"; printf %s \"$ARGS\"";
         String::from_utf8(self.run(read, &[], flags).stdout).unwrap()
@@ -162,7 +180,7 @@ fn cluster_of_the_operator_stays_as_it_is() {
 }
 
 /// Each case has `ExecStart`, the script /etc/start, and whether they set a listen address.
-const INDIRECT_FLAGS: [(&str, &str, bool); 21] = [
+const INDIRECT_FLAGS: [(&str, &str, bool); 22] = [
     ("/run/alertmanager $ARGS $CLUSTER", "", true),
     ("/run/alertmanager $ARGS ${LISTEN}", "", true),
     ("/run/alertmanager $ARGS $FILE", "", true),
@@ -184,43 +202,115 @@ const INDIRECT_FLAGS: [(&str, &str, bool); 21] = [
     ("/etc/start", "# --cluster.listen-address=\nexec /run/alertmanager $ARGS # $LISTEN", false),
     ("/etc/start", "exec /run/alertmanager $ARGS # without --cluster.listen-address", false),
     ("/etc/start", "exec /run/alertmanager $ARGS >/etc/flags", false),
+    ("/etc/start", "for f in /etc/more/*.env; do ls $f; done\nexec /run/alertmanager $ARGS", false),
 ];
 
+const MENTIONS_FLAG: &str = "OLD=--cluster.listen-address=:9094\nexec /run/alertmanager $ARGS";
+const REFUSAL: &str =
+    "prometheus-alertmanager: error: flag 'cluster.listen-address' cannot be repeated, try --help";
+
 #[test]
-fn listen_address_from_a_variable_or_a_script_is_not_repeated() {
+fn restart_omits_our_flags_only_after_alertmanager_has_refused_them() {
     let root = Root::with_variables();
-    for added in [FLAGS, "--cluster.listen-address="] {
-        for (command, script, has_address) in INDIRECT_FLAGS {
-            root.start_with(command, script);
-            let expected = if has_address { "-x".to_owned() } else { format!("{added} -x") };
-            assert_eq!(root.flags_after_start("-x"), expected, "{command}: {script}");
-        }
-        // The second round is without the binary.
-        root.program("hushwire.gone", "exit 127");
-        fs::rename(root.path("bin/hushwire.gone"), root.path("bin/hushwire")).unwrap();
+    let script = "exec /run/alertmanager $ARGS $(sed /^#/d /etc/flags)";
+    let journal = format!("starting\n{REFUSAL}\nchecking the configuration\n");
+    assert_eq!(root.flags_after_restart(script, &journal), "-x");
+    // That start had none of our flags, so the next one tries them again.
+    assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
+
+    for journal in [
+        "ts=2027-01-01T00:00:00Z caller=coordinator.go:118 level=error msg=\"Loading failed\"",
+        "time=2027-01-01T00:00:00Z level=ERROR source=main.go:559 msg=\"Listen error\"",
+        r#"{"level":"ERROR","source":"coordinator.go:117","msg":"Loading failed"}"#,
+        "prometheus-alertmanager: error: flag 'web.external-url' cannot be repeated, try --help",
+        &format!("caller=notify.go:732 level=warn err=\"{REFUSAL}\""),
+    ] {
+        let flags = root.flags_after_restart(MENTIONS_FLAG, journal);
+        assert_eq!(flags, format!("{FLAGS} -x"), "{journal}");
     }
 }
 
 #[test]
-fn script_that_only_mentions_the_listen_address_stays_on_the_overlay() {
+fn script_is_searched_if_the_journal_has_no_line_of_alertmanager() {
     let root = Root::with_variables();
-    for script in [
-        "echo \"note: put --cluster.listen-address into ARGS\" >&2\nexec /run/alertmanager $ARGS",
-        "exec /run/alertmanager $ARGS ${UNSET:+--cluster.listen-address=${UNSET}}",
-        "rm -f /etc/more/*.env\nexec /run/alertmanager $ARGS",
+    let journal = "amtool: error: no such file, try --help\n\
+        prometheus-alertmanager.service: Failed with result 'exit-code'.\n";
+    assert_eq!(root.flags_after_restart(MENTIONS_FLAG, journal), "-x");
+    let flags = root.flags_after_restart("exec /run/alertmanager $ARGS", journal);
+    assert_eq!(flags, format!("{FLAGS} -x"));
+}
+
+#[test]
+fn member_that_has_run_for_long_is_not_searched_after_a_failure() {
+    let root = Root::with_variables();
+    root.program("journalctl", "");
+    root.start_with("/etc/start", MENTIONS_FLAG);
+    root.show("Restart=always\nNRestarts=1\n");
+    assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
+
+    let stop = format!("touch -d -1hour /run/hushwire-alertmanager.started\n{ALERTMANAGER_ARGS}");
+    assert!(root.run(&stop, &["--stopped"], "").status.success());
+    assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
+}
+
+#[test]
+fn script_is_searched_at_once_if_no_restart_would_follow_a_refusal() {
+    let root = Root::with_variables();
+    let endless = "while :; do\n/run/alertmanager $ARGS $LISTEN\ndone\n# The end.";
+    let waiting = ": $LISTEN\nuntil [ -e /etc/start ]; do sleep 1; done; exec /run/alertmanager";
+    for (script, properties, is_searched) in [
+        (MENTIONS_FLAG, "Restart=always\nRestartPreventExitStatus=10\nStartLimitBurst=10", false),
+        (waiting, "Restart=always\nFailureAction=none", false),
+        (MENTIONS_FLAG, "Restart=no", true),
+        (MENTIONS_FLAG, "Restart=on-abnormal", true),
+        (MENTIONS_FLAG, "Restart=always\nRestartPreventExitStatus=1 6", true),
+        (MENTIONS_FLAG, "Restart=always\nStartLimitBurst=1", true),
+        (MENTIONS_FLAG, "Restart=on-failure\nRemainAfterExit=yes", true),
+        (MENTIONS_FLAG, "Restart=always\nExecStartPost={ path=/bin/wait ; }", true),
+        (MENTIONS_FLAG, "Restart=always\nFailureAction=reboot", true),
+        (endless, "Restart=always", true),
+        ("/run/alertmanager $ARGS $LISTEN &\nsocat &\nwait", "Restart=always", true),
+        ("cd / && /run/alertmanager $ARGS $LISTEN 2>&1 | logger", "Restart=always", false),
     ] {
         root.start_with("/etc/start", script);
-        assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"), "{script}");
+        root.show(&format!("NRestarts=0\n{properties}\n"));
+        assert_eq!(root.flags_after_start("-x") == "-x", is_searched, "{properties}: {script}");
     }
+}
+
+#[test]
+fn search_finds_a_listen_address_from_a_variable_or_a_script() {
+    let root = Root::with_variables();
+    for (command, script, has_address) in INDIRECT_FLAGS {
+        root.start_with(command, script);
+        let expected = if has_address { "-x".to_owned() } else { format!("{FLAGS} -x") };
+        assert_eq!(root.flags_after_start("-x"), expected, "{command}: {script}");
+    }
+}
+
+#[test]
+fn search_without_the_binary_reads_the_script_and_the_variables() {
+    let mut root = Root::new();
+    fs::remove_file(root.path("bin/hushwire")).unwrap();
+    root.start_with("/etc/start", "# --cluster.listen-address=\nexec /run/alertmanager $ARGS");
+    assert_eq!(root.flags_after_start("-x"), "--cluster.listen-address= -x");
+    for command in ["/etc/start", "/usr/bin/nice /etc/start"] {
+        root.start_with(command, MENTIONS_FLAG);
+        assert_eq!(root.flags_after_start("-x"), "-x", "{command}");
+    }
+
+    root.variables = &[("LISTEN", "--cluster.listen-address=192.0.2.1:9094")];
+    root.start_with("/run/alertmanager $ARGS $LISTEN", "");
+    assert_eq!(root.flags_after_start("-x"), "-x");
 }
 
 #[test]
 fn log_names_the_line_that_keeps_a_unit_off_the_overlay() {
     let root = Root::with_variables();
-    root.start_with("/etc/start", "exec /run/alertmanager ${FILE:+--cluster.listen-address=}");
-    let output = root.run(include_str!("../config/systemd/alertmanager-args"), &[], "");
+    root.start_with("/etc/start", MENTIONS_FLAG);
+    let output = root.run(ALERTMANAGER_ARGS, &[], "");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("/etc/start, line 2 sets --cluster.listen-address"), "{said}");
+    assert!(said.contains("/etc/start, line 2 may set --cluster.listen-address"), "{said}");
 }
 
 #[test]
@@ -279,8 +369,8 @@ fn alertmanager_gets_the_last_good_addresses_only_behind_the_firewall() {
     let copy = root.path("var/lib/hushwire/etc-hushwire-hushwire.toml");
     fs::rename(root.path("etc/hushwire/hushwire.toml"), copy).unwrap();
     assert_eq!(root.flags_after_start("-x"), format!("{FLAGS} -x"));
-    let script = include_str!("../config/systemd/alertmanager-args");
-    let tables = root.run(&format!("({script}); /usr/sbin/nft list tables"), &[], "").stdout;
+    let script = format!("({ALERTMANAGER_ARGS}); /usr/sbin/nft list tables");
+    let tables = root.run(&script, &[], "").stdout;
     assert_eq!(String::from_utf8(tables).unwrap(), "table inet hushwire_hush0\n");
 }
 

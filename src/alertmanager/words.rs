@@ -129,3 +129,9 @@ fn after_continuation(text: &[Char]) -> Option<&[Char]> {
         _ => None,
     }
 }
+
+/// Returns the paths and names in a line, whatever its quotes.
+pub(super) fn tokens(line: &str) -> impl Iterator<Item = &str> {
+    let parts = line.split(|c: char| !c.is_ascii_alphanumeric() && !"_./@-".contains(c));
+    parts.filter(|token| !token.is_empty())
+}

@@ -1,12 +1,11 @@
 //! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at
 //! each start.
 //!
-//! The drop-in does not change a unit that has address flags in `$ARGS` or `ExecStart`, or that
-//! gets a listen address from another variable or a script. `hushwire attach` supersedes the
-//! drop-in.
+//! The drop-in does not change a unit that has address flags in `$ARGS` or `ExecStart`. Its script,
+//! `config/systemd/alertmanager-args`, handles a listen address from anywhere else.
+//! `hushwire attach` supersedes the drop-in.
 
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
@@ -36,30 +35,23 @@ fn has_marker() -> bool {
     fs::read_to_string(DEFAULTS).is_ok_and(|text| text.lines().any(|line| line.starts_with(MARKER)))
 }
 
-/// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
-/// set address flags. This process must have the unit's environment.
-pub(crate) fn write_args(
-    mut args: &str,
-    overlay: impl FnOnce() -> Vec<String>,
-    warn: impl FnOnce(&dyn Display),
-) -> io::Result<()> {
-    if has_marker() {
-        let rest = args.strip_prefix(&format!("{LISTEN}="));
-        args = rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args);
-    }
+/// Returns `$ARGS` without the empty listen address that belongs to [`MARKER`].
+fn without_marked_flag(args: &str) -> &str {
+    let rest = args.strip_prefix(&format!("{LISTEN}=")).filter(|_| has_marker());
+    rest.filter(|rest| rest.is_empty() || rest.starts_with(' ')).unwrap_or(args)
+}
 
+/// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
+/// set address flags.
+pub(crate) fn write_args(args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
+    let args = without_marked_flag(args);
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
     // If systemd does not respond, assume Debian's default command, which has no flags besides
     // `$ARGS`.
-    let service = Service::load(UNIT).ok();
-    if let Some(service) = &service {
+    if let Ok(service) = Service::load(UNIT) {
         given.extend(service.command().into_iter().map(OsString::from));
     }
     if !Flags::parse(&given).addresses().is_empty() {
-        return Ok(());
-    }
-    if let Some(source) = service.and_then(|unit| source_of_listen_address(&unit.words(), args)) {
-        warn(&format_args!("Alertmanager keeps its own cluster flags: {source} sets {LISTEN}"));
         return Ok(());
     }
 
@@ -71,18 +63,21 @@ pub(crate) fn write_args(
     file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
 }
 
-/// Returns the variable, `@file` or wrapper from which a command gets a listen address.
-/// Alertmanager would refuse a second one.
-fn source_of_listen_address(command: &[String], args: &str) -> Option<String> {
+/// Returns the variable, `@file` or wrapper from which the unit may get a listen address. This
+/// process must have the unit's environment.
+///
+/// This is a guess, for when Alertmanager's own refusal of a second address cannot be used.
+pub(crate) fn find_listen_address(args: &str) -> Option<String> {
+    let command = Service::load(UNIT).ok()?.words();
     let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != "ARGS").collect();
-    variables.push(("ARGS".into(), args.into()));
+    variables.push(("ARGS".into(), without_marked_flag(args).into()));
     let value_of = |name: &str| {
         let found = variables.iter().find(|(found, _)| found == name);
         found.map(|(_, value)| value.to_string_lossy().into_owned())
     };
 
     let mut expanded: Vec<OsString> = Vec::new();
-    for word in command {
+    for word in &command {
         let text = expand(word, &value_of);
         // systemd splits the value of `$NAME` into words, but not the value of `${NAME}`.
         if word.starts_with('$') && !word.starts_with("${") {
@@ -101,9 +96,7 @@ fn source_of_listen_address(command: &[String], args: &str) -> Option<String> {
     let search_path = OsString::from(value_of("PATH").unwrap_or_default());
     let environment = CommandEnvironment { search_path: &search_path, variables: &variables };
     // Our launch script names the flag, but replaces a listen address among its arguments.
-    Invocation::parse(&expanded, &environment)
-        .wrapper?
-        .source_of_listen_address(LAUNCH, &environment)
+    Invocation::parse(&expanded, &environment).wrapper?.source_of_listen_address(LAUNCH)
 }
 
 /// Replaces each `$NAME` and `${NAME}` of a variable that is set. systemd or a shell may do that.

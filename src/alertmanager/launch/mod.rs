@@ -6,6 +6,7 @@
 //! - [`log`]: writes the messages of the launcher and the supervisor
 //! - [`container_hints`]: what a container's setup lacks
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
+//! - [`patterns`]: the files that those scripts read through a pattern
 //! - [`timers`]: the timer flags that the launcher adds by default
 //! - [`leave_opt_out`]: how the launcher turns the daemon's leave message off
 //! - [`migration_guard`]: whether a step of `--migrate` would cut the member off
@@ -16,6 +17,7 @@ pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
 pub(crate) mod log;
 mod migration_guard;
+mod patterns;
 pub(crate) mod rehearsal;
 pub(crate) mod supervisor;
 pub(crate) mod timers;

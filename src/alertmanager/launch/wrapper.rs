@@ -9,15 +9,17 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::patterns;
 use crate::alertmanager::command::{
     binary_in_line, contains, executable, find_binary, is_binary, is_elf,
 };
 use crate::alertmanager::flags::{ADVERTISE, Flags, LISTEN};
+use crate::alertmanager::words::tokens;
 use crate::text::flag;
 
 /// The names of script interpreters, without a version suffix such as the 3 in `python3`.
@@ -155,25 +157,10 @@ impl Wrapper {
         self.may_set_flags
     }
 
-    /// Returns where the wrapper gives Alertmanager a listen address besides its own arguments.
-    ///
-    /// Unlike [`Self::place_of`], this skips text that cannot reach Alertmanager: a message, and a
-    /// `${NAME:+…}` whose variable is not set. The file `ignored` does not count either.
-    pub(crate) fn source_of_listen_address(
-        mut self,
-        ignored: &str,
-        environment: &CommandEnvironment<'_>,
-    ) -> Option<String> {
-        self.lines.retain(|line| !line.place.starts_with(ignored) && !line.is_message());
-
-        let code: Vec<_> = self.lines.iter().map(|line| line.text.clone()).collect();
-        let may_be_set = |name: &str| {
-            environment.variables.iter().any(|(found, value)| found == name && !value.is_empty())
-                || code.iter().any(|text| may_assign(text, name))
-        };
-        for line in &mut self.lines {
-            line.text = without_unused_alternatives(&line.text, may_be_set);
-        }
+    /// Returns where the wrapper mentions a listen address, or asks hushwire for one. The file
+    /// `ignored` does not count.
+    pub(crate) fn source_of_listen_address(mut self, ignored: &str) -> Option<String> {
+        self.lines.retain(|line| !line.place.starts_with(ignored));
 
         let calls_hushwire = |line: &&Line| line.has_token("alertmanager-flags".as_ref());
         let line = self.line_with(LISTEN).or_else(|| self.lines.iter().find(calls_hushwire))?;
@@ -282,7 +269,15 @@ impl Wrapper {
                     directories.push(directory);
                 }
             }
-            for path in line.included_files(&directories, environment.search_path) {
+            let following = self.lines.iter().skip(next).map(|line| line.text.as_str());
+            let mut paths = line.included_files(&directories, environment.search_path);
+            paths.extend(patterns::files_read(
+                &line.text,
+                following,
+                line.reads_files(),
+                &directories,
+            ));
+            for path in paths.into_iter().filter(|path| path.is_file() && !is_elf(path)) {
                 if files.len() < MAX_FILES && files.insert(path.clone()) {
                     // Scripts often skip a file that they cannot read, so an error here must not
                     // keep the launcher from adding its flags.
@@ -361,16 +356,6 @@ impl Line {
         tokens(&self.text).any(|token| name == token)
     }
 
-    /// Returns true if the line only prints a sentence, which cannot be an argument.
-    fn is_message(&self) -> bool {
-        let Some(("echo" | "logger", rest)) = self.text.trim().split_once(' ') else {
-            return false;
-        };
-        let rest = rest.replace(">&2", "").replace(['"', '\''], "");
-        let first_word = rest.split_whitespace().next().unwrap_or_default().trim_end_matches(':');
-        first_word.chars().all(char::is_alphabetic) && !rest.contains(['>', '|', ';', '&', '\\'])
-    }
-
     /// Returns advice on how to insert `launcher` into this line; `None` unless the line seems to
     /// start Alertmanager.
     fn advice(&self, launcher: &str) -> Option<String> {
@@ -397,15 +382,22 @@ impl Line {
         tokens(&self.text).map(PathBuf::from).filter(|path| path.is_absolute() && path.is_dir())
     }
 
-    /// Returns the text files that this line executes or reads.
+    /// Returns the line up to its first `>`: an output file may hold the flags of the last start.
+    fn code(&self) -> &str {
+        self.text.split('>').next().unwrap_or_default()
+    }
+
+    fn reads_files(&self) -> bool {
+        let code = self.code();
+        code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_file_reader)
+    }
+
+    /// Returns the paths of the files that this line may execute or read.
     ///
     /// A path may contain a variable that we cannot expand, so its file name is also looked up in
     /// `directories`. The first of those is the script's own, in which every name is looked up.
     fn included_files(&self, directories: &[PathBuf], search_path: &OsStr) -> Vec<PathBuf> {
-        // Ignore everything after `>`: an output file may hold the flags of the last start.
-        let code = self.text.split('>').next().unwrap_or_default();
-        let reads_files =
-            code.replace("$@", "").contains(['<', '@']) || tokens(code).any(is_file_reader);
+        let (code, reads_files) = (self.code(), self.reads_files());
 
         let mut files = Vec::new();
         for token in tokens(code) {
@@ -420,54 +412,8 @@ impl Line {
                 }
             }
         }
-        if reads_files || tokens(code).any(|token| token == "for") {
-            files.extend(code.split([' ', ';']).flat_map(|word| matching_files(word, directories)));
-        }
-
-        files.retain(|path| path.is_file() && !is_elf(path));
         files
     }
-}
-
-/// Returns the files that a word such as `/etc/conf.d/*.env` matches. A directory that contains a
-/// variable is looked up with each of `directories` as that variable's value.
-fn matching_files(word: &str, directories: &[PathBuf]) -> Vec<PathBuf> {
-    let word = word.replace(['"', '\''], "");
-    let Some((directory, suffix)) = word.split_once("/*") else { return Vec::new() };
-    let below = match directory.rsplit_once('$') {
-        Some((_, variable)) => variable.split_once('/').unwrap_or_default().1,
-        None => directory,
-    };
-
-    // Joining an absolute path yields that path.
-    let searched: BTreeSet<_> = directories.iter().map(|parent| parent.join(below)).collect();
-    let entries = searched.iter().flat_map(fs::read_dir).flatten().flatten();
-    entries
-        .map(|entry| entry.path())
-        .filter(|path| path.to_string_lossy().ends_with(suffix))
-        .collect()
-}
-
-/// Returns true if a line of shell code names a variable other than to read it.
-fn may_assign(text: &str, name: &str) -> bool {
-    let reads = [format!("${name}"), format!("${{{name}}}"), format!("${{{name}:+")];
-    reads.iter().fold(text.to_owned(), |text, read| text.replace(read, "")).contains(name)
-}
-
-/// Returns a line of shell code without each `${NAME:+…}` whose variable cannot be set.
-fn without_unused_alternatives(text: &str, may_be_set: impl Fn(&str) -> bool) -> String {
-    let mut parts = text.split("${");
-    let mut kept = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let is_name = |name: &str| name.starts_with(char::is_alphabetic) && !name.contains('}');
-        match part.split_once(":+") {
-            Some((name, rest)) if is_name(name) && !may_be_set(name) => {
-                kept += rest.split_once('}').unwrap_or_default().1;
-            }
-            _ => kept += &format!("${{{part}"),
-        }
-    }
-    kept
 }
 
 /// Returns true if a text names an address flag, however it is quoted or put together.
@@ -526,12 +472,6 @@ fn is_interpreter(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
     INTERPRETERS.split(' ').any(|interpreter| interpreter == name)
-}
-
-/// Returns the paths and names in a line.
-fn tokens(line: &str) -> impl Iterator<Item = &str> {
-    let parts = line.split(|c: char| !c.is_ascii_alphanumeric() && !"_./@-".contains(c));
-    parts.filter(|token| !token.is_empty())
 }
 
 /// Returns the lines of a file that may be code.

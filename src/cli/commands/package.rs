@@ -43,6 +43,8 @@ pub(crate) enum Script {
     StartContainers,
     /// Write the environment file of the drop-in for Debian's Alertmanager
     AlertmanagerArgs { args: String },
+    /// Print the text that may give Debian's Alertmanager a listen address of its own
+    FindListenAddress { args: String },
 }
 
 pub(super) fn run(
@@ -64,7 +66,10 @@ pub(super) fn run(
             let mut environment = environment.clone();
             environment.config.credentials_directory = None;
             environment.state_directory = None;
-            debian::write_args(args, || overlay_flags(&environment), warn)
+            debian::write_args(args, || overlay_flags(&environment))
+        }
+        Script::FindListenAddress { args } => {
+            debian::find_listen_address(args).map_or(Ok(()), |place| writeln!(out, "{place}"))
         }
     }
     .map_err(Failure::failed)

@@ -128,26 +128,63 @@ END
   round_trip am@debug --log.level=debug
 }
 
-# Nothing is attached, so Debian's drop-in decides.
+readonly START_SCRIPT=/usr/local/bin/start.sh OWN_ADDRESS=--cluster.listen-address=127.0.0.1:9094
+readonly EXEC_DEBIAN='exec /usr/bin/prometheus-alertmanager $ARGS'
+
+# Nothing is attached, so Debian's drop-in decides. $MORE and /etc/default/more have a listen address.
 indirect_flags() {
-  local own=--cluster.listen-address=127.0.0.1:9094 script=/usr/local/bin/start.sh
   with_strict_tunnel
-  printf '#!/bin/sh\nexec /usr/bin/%s $ARGS $MORE\n' "$DEBIAN" | install /dev/stdin "$tree$script"
-  override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE" "$own"
-  override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'" "$own"
-  override_listens 127.0.0.1:9094 "$script" "$own"
-  override_listens 10.99.0.2:9094 "$script" --log.level=warn
-  is_member
+  echo "MORE=$OWN_ADDRESS" >"$tree/etc/default/more"
+  override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE"
+  override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'"
+  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$(sed s/^MORE=// /etc/default/more)" 'ExecStartPre=/bin/echo checking'
+  succeeds journalctl --unit "$DEBIAN"
+  said 'keeps its own cluster flags: it has refused a repeated address flag'
+
+  # Without a restart, or without Alertmanager's error, only the search can tell.
+  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE" Restart=no
+  script_listens 127.0.0.1:9094 "echo starting; $EXEC_DEBIAN \$MORE 2>>/tmp/log"
+  script_listens 127.0.0.1:9094 "while :; do ${EXEC_DEBIAN#exec } \$MORE; sleep 1; done"
+  script_listens 10.99.0.2:9094 "$EXEC_DEBIAN" Restart=no
+
+  # These scripts succeed although Alertmanager fails.
+  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE 2>&1 | cat"
+  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE 2>&1 | cat >>/tmp/log"
+  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE >>/tmp/log 2>&1 &" Type=forking
+
+  mentioned_flag
   on mv /usr/bin/hushwire /root/
-  override_listens 127.0.0.1:9094 "$script" "$own"
-  override_listens '' "$script" --log.level=warn
+  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE"
+  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE" Restart=no
+  script_listens '' "$EXEC_DEBIAN"
 }
 
-# override_listens ADDRESS COMMAND FLAGS: restarts Debian's unit with this command, and with the
-# flags in $MORE.
+# A script that only mentions the flag stays on the overlay, also after another failure.
+mentioned_flag() {
+  local mention='[ -z "$UNSET" ] || ARGS="$ARGS $MORE"' pid
+  script_listens 10.99.0.2:9094 "$mention; mkdir /tmp/once && ARGS=\"\$ARGS --config.file=/missing\"; $EXEC_DEBIAN"
+  is_member
+  [[ $(on systemctl show --value --property NRestarts "$DEBIAN") == 1 ]] || fail 'the first start has not failed'
+
+  script_listens 10.99.0.2:9094 "$mention; $EXEC_DEBIAN 2>>/tmp/log"
+  pid=$(main_pid "$DEBIAN")
+  kill_process "$pid"
+  until_true 20 on test ! -e "/proc/$pid" || fail 'Alertmanager survives'
+  listens 10.99.0.2:9094
+  succeeds systemctl stop "$DEBIAN"
+  refuses inactive systemctl is-active "$DEBIAN"
+}
+
+# script_listens ADDRESS CODE [SETTING]: restarts Debian's unit with a start script.
+script_listens() {
+  printf '#!/bin/sh\n%s\n' "$2" | install /dev/stdin "$tree$START_SCRIPT"
+  override_listens "$1" "$START_SCRIPT" "${3-}"
+}
+
+# override_listens ADDRESS COMMAND [SETTING]: restarts Debian's unit with this command.
 override_listens() {
-  echo "MORE=$3" >"$tree/etc/default/more"
-  printf '[Service]\nEnvironmentFile=/etc/default/more\nExecStart=\nExecStart=%s\n' "$2" |
+  succeeds systemctl stop "$DEBIAN"
+  printf '[Service]\nEnvironmentFile=/etc/default/more\nExecStart=\nExecStart=%s\n%s\n' "$2" "${3-}" |
     install -D -m 644 /dev/stdin "$tree$UNITS/$DEBIAN.service.d/override.conf"
   succeeds systemctl daemon-reload
   restart "$DEBIAN"

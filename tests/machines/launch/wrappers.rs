@@ -136,6 +136,7 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
         ("last.log", format!("Jan 1 00:00:00 {log}")),
         ("large", format!("{FLAG}{}", "\n".repeat(256 << 10))),
         ("settings", format!("A='b' # {FLAG}")),
+        ("compose.yml", format!("command: [{FLAG}]")),
     ] {
         fs::write(scratch.path().join(name), text).expect("cannot write a file");
     }
@@ -149,6 +150,7 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
         format!(". {directory}/settings"),
         format!("wc -l <{directory}/last.log"),
         format!("cat {directory}/large >/dev/null"),
+        format!("for f in {directory}/*.yml; do sed s/A/b/ $f >/dev/null; done"),
     ] {
         let text = format!("{line}\nexec \"$@\"");
         for wrapper in [&[&script(&scratch, &text)[..]][..], &["sh", "-c", &text, "sh"]] {
