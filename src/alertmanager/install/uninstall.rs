@@ -53,9 +53,16 @@ impl Plan {
             }
         }
 
+        // A unit can stop an Alertmanager without looking like one, as with `docker compose down`.
+        let mut dependents = dependencies::of_active_units();
         for service in services {
-            plan.add(service, &addresses);
+            let dependency = dependencies::on_hushwire(service.name());
+            // `add` reports this one.
+            dependents.retain(|other| dependency.as_ref().is_none_or(|own| own.unit != other.unit));
+            plan.add(service, dependency, &addresses);
         }
+        plan.obstacles
+            .extend(dependents.iter().map(|found| dependency_obstacle(&found.unit, found)));
         for (service, _) in &plan.services {
             if let Some(error) = service.restart_error(false) {
                 let name = service.name();
@@ -79,14 +86,18 @@ impl Plan {
     }
 
     /// Adds a service's change to the plan, or the obstacles that prevent the change.
-    fn add(&mut self, service: Service, addresses: &BTreeSet<IpAddr>) {
+    fn add(
+        &mut self,
+        service: Service,
+        dependency: Option<Dependency>,
+        addresses: &BTreeSet<IpAddr>,
+    ) {
         let name = service.name();
         let obeys_record = service.obeys_record();
 
         let lines = service.lines();
         // The loop below reports a dependency in the service's own files, with its line.
         if !lines.iter().any(|line| dependencies::is_in_line(&line.text)) {
-            let dependency = dependencies::on_hushwire(name);
             self.obstacles.extend(dependency.map(|found| dependency_obstacle(name, &found)));
         }
 
@@ -233,7 +244,8 @@ fn dependency_obstacle(service: &str, dependency: &Dependency) -> String {
         Some(link) => format!("Delete {}.", link.display()),
         None => DEPENDENCY_FIX.to_owned(),
     };
-    format!("{service} would stop, because\n{unit} has {kind}={target}.\n{fix}")
+    let subject = if unit == service { "it" } else { unit };
+    format!("{service} would stop, because\n{subject} has {kind}={target}.\n{fix}")
 }
 
 /// Returns true if a line of a unit or script fails without the hushwire binary. `hushwire exec`

@@ -10,6 +10,9 @@ use crate::config::DEFAULT_NAME;
 
 /// The settings that stop a unit together with another, or keep it from starting without that unit.
 const KINDS: [&str; 5] = ["Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom"];
+/// For each of [`KINDS`], the property of the other unit that lists who has that setting.
+const REVERSE_KINDS: [&str; 5] =
+    ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
 
 /// The setting `kind=target` of a unit, where the target belongs to hushwire.
 pub(crate) struct Dependency {
@@ -49,6 +52,33 @@ pub(crate) fn on_hushwire(unit: &str) -> Option<Dependency> {
         }
     }
     None
+}
+
+/// Returns the dependencies on hushwire of all active units, whatever those units run.
+pub(crate) fn of_active_units() -> Vec<Dependency> {
+    let properties = format!("--property=Id,{}", REVERSE_KINDS.join(","));
+    let device = format!("*{DEFAULT_NAME}.device");
+    // If systemd does not respond, it cannot stop anything for us either.
+    let shown = systemctl(&["show", "--all", &properties, "--", "hushwire*", &device]);
+
+    let mut found = Vec::new();
+    for settings in shown.unwrap_or_default().split("\n\n").map(Settings::parse_properties) {
+        let target = settings.value("Id").unwrap_or_default();
+        for (kind, reverse) in KINDS.into_iter().zip(REVERSE_KINDS) {
+            for unit in settings.words(reverse) {
+                if !is_ours(&unit) && is_active(&unit) {
+                    found.push(Dependency { unit, kind, target: target.to_owned() });
+                }
+            }
+        }
+    }
+    found
+}
+
+/// Returns true if a unit runs, or is about to.
+fn is_active(unit: &str) -> bool {
+    let state = systemctl(&["show", "--value", "--property=ActiveState", "--", unit]);
+    state.is_ok_and(|state| !["inactive", "failed", "deactivating"].contains(&state.trim()))
 }
 
 /// Returns true if a line of a unit file sets a dependency on hushwire.

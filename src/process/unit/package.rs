@@ -82,7 +82,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
         .unwrap_or_default();
     if !plan.obstacles.is_empty() {
         return Err(io::Error::other(format!(
-            "nothing was removed, because Alertmanager still depends on hushwire.\n\n{}",
+            "nothing was removed, because something still depends on hushwire.\n\n{}",
             plan.obstacles.join("\n\n")
         )));
     }

@@ -214,15 +214,25 @@ systemd_variables() {
 }
 
 unit_dependencies() {
-  local link=$UNITS/own.service.requires/hushwire.service
+  local link=$UNITS/own.service.requires/hushwire.service kind
   with_own_member
   blocks_removal own.service.d/needs.conf PartOf=hushwire.service 'needs.conf:2:PartOf=hushwire.service Replace'
-  blocks_removal own.service.d/needs.conf $'PartOf=network.target \\\n  hushwire.service' 'own.service has PartOf=hushwire.service'
-  blocks_removal hushwire.service.d/stops.conf PropagatesStopTo=own.service 'own.service has StopPropagatedFrom=hushwire.service'
+  blocks_removal own.service.d/needs.conf $'PartOf=network.target \\\n  hushwire.service' 'own.service would stop, because it has PartOf=hushwire.service'
+  blocks_removal hushwire.service.d/stops.conf PropagatesStopTo=own.service 'it has StopPropagatedFrom=hushwire.service'
 
   printf '[Unit]\nPartOf=stack.target\n' >"$tree$UNITS/own.service.d/stack.conf"
   blocks_removal stack.target Requires=hushwire.service 'own.service would stop, because stack.target has Requires='
   printf '[Unit]\nWants=hushwire.service\n' >"$tree$UNITS/stack.target"
+
+  # Nothing shows what this unit runs. It counts only while it is active.
+  unit compose <<<$'Type=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true'
+  succeeds systemctl start compose
+  for kind in Requires Requisite BindsTo PartOf StopPropagatedFrom; do
+    blocks_removal compose.service.d/needs.conf "$kind=hushwire.service" "compose.service would stop, because it has $kind="
+  done
+  succeeds systemctl is-active compose
+  succeeds systemctl add-requires compose.service hushwire.service
+  succeeds systemctl stop compose
 
   succeeds systemctl add-requires own.service hushwire.service
   refuses "Delete $link" dpkg --remove hushwire
