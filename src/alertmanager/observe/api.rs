@@ -19,9 +19,8 @@ use crate::alertmanager::memberlist::Alive;
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for requesting the metrics or the alerts, of which there may be thousands.
-const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// A reply may hold thousands of routes, metrics or alerts.
+const TIMEOUT: Duration = Duration::from_secs(3);
 const STATUS_PATH: &str = "/api/v2/status";
 
 pub(crate) const STATUS: Format<Reply<Status>> = Format {
@@ -160,7 +159,7 @@ impl Api {
         path: &str,
         format: &Format<Reply<T>>,
     ) -> io::Result<T> {
-        let reply = get(self.address, &format!("{}{path}", self.prefix), format, LIST_TIMEOUT)?;
+        let reply = get(self.address, &format!("{}{path}", self.prefix), format)?;
         match reply.status {
             200 => reply
                 .content
@@ -218,7 +217,7 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
 
 fn query_status(listener: SocketAddr) -> io::Result<Api> {
     let address = listeners::local(listener);
-    let get = |path: &str| get(address, path, &STATUS, STATUS_TIMEOUT);
+    let get = |path: &str| get(address, path, &STATUS);
     let (prefix, status) = match get(STATUS_PATH)?.content {
         Some(status) => (String::new(), status),
         None => {
@@ -238,9 +237,8 @@ fn get<T: Serialize + DeserializeOwned>(
     address: SocketAddr,
     path: &str,
     format: &Format<Reply<T>>,
-    timeout: Duration,
 ) -> io::Result<Reply<T>> {
-    let mut stream = TimedStream::tcp(address, timeout)?;
+    let mut stream = TimedStream::tcp(address, TIMEOUT)?;
     http::request(&mut stream, &address.to_string(), path)?;
 
     // Wait for the first byte, so that no decoder process is started for a silent port.
@@ -262,6 +260,20 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn status_may_take_over_a_second() {
+        let page = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = page.local_addr().unwrap();
+        thread::spawn(move || {
+            let (mut client, _) = page.accept().unwrap();
+            let _ = client.read(&mut [0; 1000]);
+            thread::sleep(Duration::from_millis(1200));
+            let body = r#"{"cluster": {"status": "ready"}, "versionInfo": {"version": "0.25.0"}}"#;
+            write!(client, "HTTP/1.0 200 OK\r\n\r\n{body}").unwrap();
+        });
+        assert_eq!(query_status(address).unwrap().cluster_status(), "ready");
+    }
 
     /// These are the replies of Alertmanager 0.25 with `--web.config.file`.
     #[test]
