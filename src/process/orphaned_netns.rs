@@ -3,7 +3,8 @@
 //! When that container exits, Docker removes its interfaces, and gives the next container a new
 //! namespace. hushwire is left alone in the old namespace, without a network. The loss of a
 //! physical network card does not count, because the card returns to the same namespace when it is
-//! plugged in again.
+//! plugged in again. A virtual interface that is down is no network: Linux puts one, such as sit0,
+//! into every namespace for each tunnel module that the host has loaded.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -14,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::deployment::Deployment;
-use crate::sys::netlink::{Link, LinkMonitor};
+use crate::sys::netlink::{LinkMonitor, LinkState};
 use crate::sys::readable;
 
 /// The delay between losing the last interface and exiting. Docker needs half a second to restart
@@ -26,7 +27,8 @@ const EXIT_DELAY: Duration = Duration::from_secs(2);
 pub(super) struct NetnsWatcher {
     /// `None` if the kernel sends no notifications, or none are needed.
     monitor: Option<AsyncFd<LinkMonitor>>,
-    interfaces: BTreeMap<u32, Link>,
+    /// The network cards, and the virtual interfaces that are or have been up.
+    interfaces: BTreeMap<u32, LinkState>,
     /// Set when the last interface is removed.
     lost: Option<LostInterface>,
 }
@@ -65,7 +67,7 @@ impl NetnsWatcher {
                 },
             };
             let links = ready.and_then(|mut ready| {
-                let links = monitor.get_ref().read();
+                let links = monitor.get_ref().read_states();
                 ready.clear_ready();
                 links
             });
@@ -80,36 +82,54 @@ impl NetnsWatcher {
         pending().await
     }
 
-    fn update(&mut self, link: Link) {
+    fn update(&mut self, state: LinkState) {
+        let link = &state.link;
         if link.name == "lo" || link.kind.as_deref() == Some("tun") {
             return;
         }
         if link.is_gone {
-            let Some(gone) = self.interfaces.remove(&link.index) else { return };
-            if self.interfaces.is_empty() && gone.kind.is_some() {
+            let Some(LinkState { link: gone, .. }) = self.interfaces.remove(&link.index) else {
+                return;
+            };
+            if self.interfaces.values().all(is_idle) && gone.kind.is_some() {
                 error!(interface = gone.name, "the last interface of the underlay was removed");
                 let exit_at = Instant::now() + EXIT_DELAY;
                 self.lost = Some(LostInterface { name: gone.name, exit_at });
             }
             return;
         }
-        if self.lost.take().is_some() {
+
+        if !is_idle(&state) && self.lost.take().is_some() {
             info!("the underlay has an interface again");
         }
-        self.interfaces.insert(link.index, link);
+        // Docker takes an interface down before it removes it, so keep one that has been up.
+        if !is_idle(&state) || self.interfaces.contains_key(&link.index) {
+            self.interfaces.insert(link.index, state);
+        }
     }
+}
+
+/// Returns true for a virtual interface that is down.
+fn is_idle(state: &LinkState) -> bool {
+    state.link.kind.is_some() && !state.is_up
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sys::netlink::Link;
 
-    fn link(index: u32, kind: Option<&str>) -> Link {
+    fn link(index: u32, kind: Option<&str>) -> LinkState {
         let name = format!("if{index}");
-        Link { index, name, kind: kind.map(str::to_owned), is_gone: false }
+        let link = Link { index, name, kind: kind.map(str::to_owned), is_gone: false };
+        LinkState { link, is_up: true }
     }
 
-    fn interfaces(known: Vec<Link>) -> NetnsWatcher {
+    fn down(index: u32, kind: &str) -> LinkState {
+        LinkState { is_up: false, ..link(index, Some(kind)) }
+    }
+
+    fn interfaces(known: Vec<LinkState>) -> NetnsWatcher {
         let mut interfaces =
             NetnsWatcher { monitor: None, interfaces: BTreeMap::new(), lost: None };
         for link in known {
@@ -119,7 +139,9 @@ mod tests {
     }
 
     fn has_ended_without(interfaces: &mut NetnsWatcher, index: u32) -> bool {
-        interfaces.update(Link { is_gone: true, ..link(index, None) });
+        let mut state = link(index, None);
+        state.link.is_gone = true;
+        interfaces.update(state);
         interfaces.lost.is_some()
     }
 
@@ -131,6 +153,18 @@ mod tests {
         assert!(has_ended_without(&mut container, 16));
         container.update(veth(18));
         assert!(container.lost.is_none(), "the container is back");
+    }
+
+    #[test]
+    fn virtual_interface_that_is_down_is_no_network() {
+        let veth = |index| link(index, Some("veth"));
+        let mut container = interfaces(vec![down(2, "sit"), down(3, "ipip"), veth(14), veth(16)]);
+        container.update(down(14, "veth"));
+        container.update(down(16, "veth"));
+        assert!(!has_ended_without(&mut container, 3), "it was never in use");
+        assert!(has_ended_without(&mut container, 14));
+        container.update(down(4, "gre"));
+        assert!(container.lost.is_some(), "the host has only loaded another module");
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub(crate) struct IfInfoMsg {
     _pad: u8,
     _type: u16,
     pub(crate) index: u32,
-    _flags: u32,
+    pub(crate) flags: u32,
     _change: u32,
 }
 

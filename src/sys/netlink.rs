@@ -325,6 +325,12 @@ pub struct Link {
     pub is_gone: bool,
 }
 
+/// An interface in a notification, with its administrative state.
+pub(crate) struct LinkState {
+    pub(crate) link: Link,
+    pub(crate) is_up: bool,
+}
+
 /// Notifications about the interfaces of one network namespace.
 #[derive(Debug)]
 pub struct LinkMonitor(Netlink);
@@ -342,6 +348,11 @@ impl LinkMonitor {
     /// Returns new notifications. If the kernel has dropped some, this requests all existing
     /// interfaces again, and returns them too.
     pub fn read(&self) -> io::Result<Vec<Link>> {
+        Ok(self.read_states()?.into_iter().map(|state| state.link).collect())
+    }
+
+    /// Like [`Self::read`], but also says which interfaces are up.
+    pub(crate) fn read_states(&self) -> io::Result<Vec<LinkState>> {
         let mut links = Vec::new();
         loop {
             match self.0.receive() {
@@ -439,7 +450,7 @@ pub(crate) fn subscribe_udp_socket_closes(port: u16) -> io::Result<OwnedFd> {
     Ok(netlink.0)
 }
 
-fn parse_link(message: &KernelMessage<'_>) -> Option<Link> {
+fn parse_link(message: &KernelMessage<'_>) -> Option<LinkState> {
     let is_gone = message.kind == i32::from(libc::RTM_DELLINK);
     let [family] = bytes_at(message.body, offset_of!(IfInfoMsg, family)).ok()?;
     // Accept only link messages with `AF_UNSPEC`. A bridge sends the same message types about its
@@ -449,14 +460,16 @@ fn parse_link(message: &KernelMessage<'_>) -> Option<Link> {
     }
 
     let attributes = message.body.get(size_of::<IfInfoMsg>()..)?;
-    Some(Link {
+    let flags = u32::from_ne_bytes(bytes_at(message.body, offset_of!(IfInfoMsg, flags)).ok()?);
+    let link = Link {
         index: u32::from_ne_bytes(bytes_at(message.body, offset_of!(IfInfoMsg, index)).ok()?),
         name: parse_text(value(attributes, libc::IFLA_IFNAME)?),
         kind: value(attributes, libc::IFLA_LINKINFO)
             .and_then(|info| value(info, libc::IFLA_INFO_KIND))
             .map(parse_text),
         is_gone,
-    })
+    };
+    Some(LinkState { link, is_up: flags & libc::IFF_UP as u32 != 0 })
 }
 
 impl From<LinkMonitor> for OwnedFd {

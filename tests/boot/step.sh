@@ -103,7 +103,7 @@ on() {
 prepare() {
   ip link set lo up
   # The peer exits once its namespace has had no interface for two seconds, and outside0 ends with each boot.
-  ip link add spare0 type veth peer spare1
+  ip link add spare0 up type veth peer spare1
   mount -t tmpfs -o mode=755 run /run
   mkdir -m 700 /run/wireguard
   mount -t tmpfs -o mode=755 work "$work"

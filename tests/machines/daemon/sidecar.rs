@@ -85,6 +85,29 @@ fn sidecar_waits_for_its_files_and_follows_their_changes() {
 }
 
 #[test]
+fn sidecar_exits_with_its_container_beside_an_idle_tunnel_device() {
+    let lab = Lab::new(1);
+    let (machine, scratch) = (lab.machine(1), Scratch::new("volume"));
+    // This stands for the sit0 of a host that has loaded that module.
+    machine.ip("link add idle0 type bridge");
+    let identities = named(&["west-0"]);
+    for (name, text) in [
+        ("0.private.key", identities[0].private_key.to_base64().as_str()),
+        ("hushwire.toml", &shared_file(GOSSIP_ONLY, &identities)),
+        ("hushwire-site.toml", WEST),
+    ] {
+        fs::write(scratch.path().join(name), text).expect("cannot write a file");
+    }
+    let mut sidecar = start_sidecar(machine, 0, scratch.path());
+    machine.run(HUSHWIRE, &["wait", "--interface", "hush0", "--timeout", "30"]);
+
+    machine.ip("link set eth0 down");
+    machine.ip("link delete eth0");
+    wait_for("the sidecar's exit", seconds(20), || sidecar.ended());
+    assert!(sidecar.log().contains("eth0, the last interface"), "{}", sidecar.log());
+}
+
+#[test]
 fn pod_without_its_key_is_sent_to_init_site() {
     let (pod, volume) = (Machine::new("pod"), Scratch::new("volume"));
     let config = volume.path().join("hushwire.toml");
