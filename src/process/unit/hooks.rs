@@ -3,9 +3,9 @@
 //! The hooks never write into a directory of the service's user, who could have put a symbolic link
 //! there.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown};
 use std::path::Path;
 
 use super::{Unit, key_copies};
@@ -66,7 +66,8 @@ pub(crate) fn link_service_sockets(root: &Path) -> io::Result<()> {
     for socket in sockets_in(&service_directory).filter(|socket| is_served(socket)) {
         let link = wg_directory.join(socket.file_name().unwrap_or_default());
         if !is_served(&link) {
-            DirBuilder::new().recursive(true).mode(0o700).create(&wg_directory)?;
+            // If a user cannot list this directory, `wg` shows that user no interface at all.
+            file::create_readable_directory(&wg_directory)?;
             let _ = fs::remove_file(&link);
             fs::hard_link(socket, link)?;
         }

@@ -237,6 +237,9 @@ other_wireguard() {
   succeeds hushwire status
   succeeds systemctl reload hushwire
   wg_finds hush0
+  # A monitor that is not root must be able to list the directory, but not to use our socket.
+  succeeds stat --format %a /run/wireguard /run/wireguard/hush0.sock
+  said '755 600'
   is_member
 }
 
