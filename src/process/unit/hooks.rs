@@ -14,7 +14,7 @@ use crate::control::uapi::{SERVICE_DIRECTORY, is_served, sockets_in};
 use crate::sys::file;
 
 /// Copies the files of `LoadCredential=` for the service, unless systemd has done so. systemd
-/// ignores that setting before version 247.
+/// ignores that setting before version 247, and a drop-in for all services may have emptied it.
 pub(crate) fn pre_start(unit: &str, environment: &Environment) -> io::Result<()> {
     let copies = key_copies(unit);
     remove_key_copies(unit)?;

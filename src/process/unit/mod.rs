@@ -75,7 +75,8 @@ impl Unit {
         let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
         let text = command::output("systemctl", &["cat", &name]).ok()?.stdout;
         let instance = name.split('@').next_back()?;
-        let settings = Settings::parse(&String::from_utf8_lossy(&text).replace("%i", instance));
+        let text = without_general_reset(&String::from_utf8_lossy(&text));
+        let settings = Settings::parse(&text.replace("%i", instance));
         Some(Self { name, settings })
     }
 
@@ -212,9 +213,35 @@ impl Unit {
     }
 }
 
+/// Returns the output of `systemctl cat` without an empty `LoadCredential=` in a drop-in for all
+/// services. Older LXC and Incus guests have one, and [`hooks::pre_start`] then copies the keys.
+fn without_general_reset(text: &str) -> String {
+    let mut is_general = false;
+    let lines = text.lines().filter(|line| {
+        // systemd prints the path of each file as a comment.
+        if line.starts_with("# /") && line.ends_with(".conf") {
+            is_general = line.contains("/service.d/");
+        }
+        !is_general || line.split_whitespace().collect::<String>() != "LoadCredential="
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_units_own_drop_in_empties_its_credentials() {
+        let general = "# /run/systemd/system/service.d/lxc.conf\n[Service]\nLoadCredential = \n";
+        let own = "# /etc/systemd/system/hushwire.service.d/z.conf\n[Service]\nLoadCredential=\n";
+        for (drop_ins, count) in [(&[general][..], 1), (&[own, general], 0), (&[general, own], 0)] {
+            let text = include_str!("../../../config/systemd/hushwire.service").to_owned();
+            let settings = Settings::parse(&without_general_reset(&(text + &drop_ins.concat())));
+            let unit = Unit { name: "hushwire".into(), settings };
+            assert_eq!(unit.key_files().len(), count, "{drop_ins:?}");
+        }
+    }
 
     #[test]
     fn last_credential_of_a_name_wins() {

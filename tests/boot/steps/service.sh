@@ -269,6 +269,17 @@ old_systemd() {
   is_member
 }
 
+# The generator of older LXC and Incus guests writes this drop-in, which sorts after override.conf.
+lxc_guest() {
+  printf '[Service]\nLoadCredential=\n' | install -D -m 644 /dev/stdin "$tree$UNITS/service.d/zzz-lxc-service.conf"
+  with_debian_member
+  succeeds hushwire doctor
+  refuses 'Permission denied' setpriv --reuid prometheus cat /run/hushwire-keys/hushwire.service/private.key
+  succeeds systemctl reload hushwire
+  restart hushwire
+  is_member
+}
+
 # systemd holds the interface and the port for the next start, which is no conflict.
 between_starts() {
   with_tunnel new
