@@ -503,7 +503,8 @@ fn install_leaves_the_reload_of_firewalld_to_the_operator() {
         let said = String::from_utf8(output.stderr).unwrap();
         said.lines().filter(|line| line.contains("firewall")).collect::<String>()
     };
-    let start = "hushwire: firewalld has not loaded hush0's zone; run `firewall-cmd --reload";
+    let start = "hushwire: firewalld has not loaded hush0's zone. Only an Alertmanager on the host's \
+        network needs it; for that, run `firewall-cmd --reload";
     assert_eq!(install(), format!("{start}`."));
     root.program("podman", ": >/run/changed");
     assert_eq!(install(), format!("{start} && podman network reload --all`."));

@@ -14,6 +14,7 @@ host_firewalls() {
   on ufw disable >/dev/null
   on systemctl start firewalld || fail 'firewalld does not start'
   add_rules_of_guide firewalld
+  succeeds sh -ec "$(guide_block block:firewalld-reload)"
   host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0
   on systemctl stop firewalld
   purge
@@ -24,10 +25,10 @@ host_firewalls() {
 install_under_firewalld() {
   local rule=(firewall-cmd --zone=trusted --query-source=10.88.0.0/16)
   succeeds systemctl start firewalld
-  add_rules_of_guide firewalld
   succeeds "${rule[@]/query/add}"
+  add_rules_of_guide firewalld
   install_package
-  on "${rule[@]}" >/dev/null || fail 'the install has discarded a runtime rule'
+  on "${rule[@]}" >/dev/null || fail 'the guide or the install has discarded a runtime rule'
   said "firewalld has not loaded hush0's zone"
   succeeds sh -ec "$(grep firewalld "$work/said" | cut -d '`' -f 2)"
   with_debian_member

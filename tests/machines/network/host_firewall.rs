@@ -8,6 +8,7 @@ use hushwire::tunnel::{GossipPort, Trouble};
 
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::doctor::{apply_firewall_fix, assert_says, diagnosed, gossip_flows};
+use crate::support::guides::block;
 use crate::support::lab::{Family, Lab, overlay, with_port};
 use crate::support::machine::{Machine, filter};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
@@ -28,7 +29,7 @@ fn gossip_passes_ufw_with_the_rules_of_the_readme() {
     });
 }
 
-/// The package installs the zone for hush0, so the README has no rule for it.
+/// The package installs the zone for hush0, so the README only has a reload for it.
 #[test]
 fn gossip_passes_firewalld_with_the_zone_of_the_package() {
     let lab = Lab::new(2);
@@ -57,6 +58,10 @@ fn gossip_passes_firewalld_with_the_zone_of_the_package() {
     cluster_forms_with(&lab, rule, |machine| {
         shell(machine, &format!("cp {zone} /etc/firewalld/zones/"));
         rules("firewalld").iter().for_each(|rule| shell(machine, rule));
+        // The port is open without a reload.
+        shell(machine, "firewall-cmd --query-port=51820/udp");
+        // The function keeps the block away from this host's own podman.
+        shell(machine, &format!("set -e; podman() {{ :; }}\n{}", block("block:firewalld-reload")));
     });
     drop(processes);
 }
