@@ -272,7 +272,8 @@ causes! {
     // The interface and its routes.
     NoInterface = "no_interface", Interface, "Interface", ReadLog {
         message: "the overlay interface is not up on {machine}" + ": {detail}",
-        fix: "its log on {machine} has the reason, and `hushwire doctor` there names the fix",
+        fix: "if Alertmanager runs in a container on {machine}, start that container. Otherwise, hushwire's log \
+            there has the reason, and `hushwire doctor` there names the fix",
     }
     NoFirewallTable = "no_firewall_table", Identified, "No firewall table", ReadLog {
         message: "the firewall table is missing",

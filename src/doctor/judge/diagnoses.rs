@@ -87,6 +87,7 @@ mod tests {
         .fails(Cause::PresharedKey, "machine2: machine");
         after(|scene| scene.report().attached = false)
             .fails(Cause::NoInterface, "machine2: the overlay interface");
+        after(|scene| scene.report().attached = false).says("on machine2, start that container");
     }
 
     #[test]
