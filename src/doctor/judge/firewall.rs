@@ -34,11 +34,8 @@ pub(super) fn overlay_fix(
     let traffic = AllowedTraffic::new(facts, status, direction);
     if let Some(machine) = machine {
         let text = format!(
-            "allow {} on {machine}: `ufw prepend {}`, or first in the chain of nftables `{}`. `hushwire doctor` \
-             there prints the exact fix for its firewall",
+            "allow {} on {machine}. `hushwire doctor` there prints the exact fix for its firewall",
             traffic.describe(),
-            ufw_rule(direction, traffic.interface, traffic.port),
-            traffic.rule(&Tool::Nftables),
         );
         return OverlayFix { text, quotes_rule: false };
     }
