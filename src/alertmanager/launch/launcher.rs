@@ -119,7 +119,11 @@ impl Launcher {
         let started = Instant::now();
         // `hushwire run` starts the tunnel at the same moment, so a short wait is normal there.
         if !self.deployment.is_run()
-            && let Err(reason) = self.check().and_then(require_assigned)
+            && let Err(reason) = self
+                .membership_sources
+                .find()
+                .and_then(require_interface)
+                .and_then(|()| self.check())
             && !timeout.is_zero()
         {
             log(&format!("waiting up to {} s for the overlay ({reason})", timeout.as_secs_f64()));
@@ -413,6 +417,13 @@ impl Launcher {
 
 fn require_assigned(membership: Membership) -> Result<Membership, String> {
     if membership.is_assigned() { Ok(membership) } else { Err(unassigned_message(&membership)) }
+}
+
+/// Like [`require_assigned`], but the error describes a normal wait.
+fn require_interface(membership: Membership) -> Result<(), String> {
+    let address = membership.own.ip();
+    let awaited = || format!("hushwire has yet to add its interface, with the address {address}");
+    membership.is_assigned().then_some(()).ok_or_else(awaited)
 }
 
 fn unassigned_message(membership: &Membership) -> String {

@@ -223,6 +223,8 @@ fn alertmanager_runs_alone_and_is_restarted_once_when_the_overlay_is_there() {
     let id = alertmanager.silence("made alone");
 
     let process = alertmanager.process();
+    let log = process.log();
+    assert!(log.contains("for the overlay (hushwire has yet to add its interface"), "{log}");
     let loads = |process: &Process| process.log().matches("Completed loading").count();
     // Newer versions do not log the first load.
     let before = loads(process);
