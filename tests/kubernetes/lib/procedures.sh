@@ -101,9 +101,9 @@ init_west() {
   pick block:kubernetes-sites-keys 'init-site west' | sed "$1" | run
 }
 
-# wait_of NAME [EDIT]: types only the wait of a rollout, edited by a command of sed, and without the pause for Prometheus.
+# wait_of NAME: types only the wait of a rollout, without the pause for Prometheus.
 wait_of() {
-  guide_block "$1" | sed '/^helm/,/&&$/d; s/--alert-resend/& 1/' | sed "${2-}" | run
+  guide_block "$1" | sed '/^helm/,/&&$/d; s/--alert-resend/& 1/' | run
 }
 
 # rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.

@@ -19,10 +19,10 @@ migration() {
   guide block:kubernetes-community-rollout
   until_true each has_members 2
   until_true each has_silence
-  wait_of block:kubernetes-migration-listen 's/--label .*//'
+  wait_of block:kubernetes-migration-listen
   set_migrate
   guide block:kubernetes-community-rollout
-  wait_of block:kubernetes-migration-move 's/--label .*//'
+  wait_of block:kubernetes-migration-move
   set_strict null
   until_true each sees 2
   until_true each has_silence

@@ -219,7 +219,7 @@ stack_gets_three_replicas() {
   init_replicas 1
   guide block:kubernetes-new-stack
   guide block:kubernetes-rollout
-  pick block:kubernetes-check 'wait ' | sed "s#\$# --label $(cluster_label)#" | run
+  guide_part block:kubernetes-check 'wait '
   add_silence "$POD-0" 'of one replica'
   add_keys "$POD-0"
   edit_spec 'replicas: 3'
