@@ -121,6 +121,19 @@ tests:
           - labels: ALERTS{alertname="HushwirePeerTrouble", alertstate="firing", severity="warning", instance="machine1", peer="machine2", trouble="key_in_use_at"}
             value: 1
 
+  - name: failed scrapes neither delay nor end the alert for a problem of a peer
+    interval: 30s
+    input_series:
+      - { series: 'hushwire_peer_up{instance="machine1", peer="machine2"}', values: "1x3 stale 1x4 stale 1x4" }
+      - { series: 'hushwire_peer_trouble{instance="machine1", peer="machine2", trouble="key_in_use_at"}', values: "1x3 stale 1x4 stale 1x4" }
+    promql_expr_test:
+      # It has fired at each evaluation of the last four minutes.
+      - expr: count_over_time(ALERTS{alertstate="firing"}[3m59s])
+        eval_time: 7m
+        exp_samples:
+          - labels: '{alertname="HushwirePeerTrouble", alertstate="firing", severity="warning", instance="machine1", peer="machine2", trouble="key_in_use_at"}'
+            value: 16
+
   - name: lost datagrams
     interval: 15s
     input_series:

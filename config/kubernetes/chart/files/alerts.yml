@@ -142,7 +142,7 @@ groups:
       - alert: HushwirePeerTrouble
         expr: |
           min_over_time(hushwire_peer_trouble[2m]) == 1
-          and ignoring (trouble) hushwire_peer_up == 1
+          and ignoring (trouble) max_over_time(hushwire_peer_up[2m]) == 1
         for: 3m
         labels:
           severity: warning
