@@ -259,12 +259,14 @@ tests:
     input_series:
       # One refused ping is no reason for an alert.
       - { series: 'hushwire_firewall_refused_packets_total{instance="machine1", direction="incoming"}', values: "0x20 1x80" }
-      - { series: 'hushwire_firewall_refused_packets_total{instance="machine2", direction="outgoing"}', values: "0+1x100" }
+      - { series: 'hushwire_firewall_refused_packets_total{instance="machine2", direction="incoming"}', values: "0+1x100" }
+      # Nor is a mesh VPN that keeps trying the overlay addresses of its peers.
+      - { series: 'hushwire_firewall_refused_packets_total{instance="machine3", direction="outgoing"}', values: "0+1x100" }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - labels: ALERTS{alertname="HushwirePacketsRefused", alertstate="firing", severity="warning", instance="machine2", direction="outgoing"}
+          - labels: ALERTS{alertname="HushwirePacketsRefused", alertstate="firing", severity="warning", instance="machine2", direction="incoming"}
             value: 1
 
   - name: a member outside the overlay

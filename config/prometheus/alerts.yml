@@ -238,7 +238,8 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirecrashlooping
 
       - alert: HushwirePacketsRefused
-        expr: rate(hushwire_firewall_refused_packets_total[5m]) > 0
+        # Outgoing packets do not count, because a mesh VPN such as Nebula keeps trying its peers' overlay addresses.
+        expr: rate(hushwire_firewall_refused_packets_total{direction="incoming"}[5m]) > 0
         for: 15m
         labels:
           severity: warning
