@@ -145,6 +145,15 @@ tests:
       # One datagram a minute from a machine without traffic.
       - { series: 'hushwire_peer_lost_datagrams_total{instance="machine1", peer="machine4"}', values: "0+0.25x100" }
       - { series: 'hushwire_peer_received_packets_total{instance="machine1", peer="machine4"}', values: "0x100" }
+    alert_rule_test:
+      - alertname: HushwireDatagramsLost
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: machine1, peer: machine2 }
+            exp_annotations:
+              summary: The path between two machines has packet loss.
+              description: 0.33 datagrams per second are lost from machine2 to machine1.
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
@@ -262,6 +271,15 @@ tests:
       - { series: 'hushwire_firewall_refused_packets_total{instance="machine2", direction="incoming"}', values: "0+1x100" }
       # Nor is a mesh VPN that keeps trying the overlay addresses of its peers.
       - { series: 'hushwire_firewall_refused_packets_total{instance="machine3", direction="outgoing"}', values: "0+1x100" }
+    alert_rule_test:
+      - alertname: HushwirePacketsRefused
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: machine2, direction: incoming }
+            exp_annotations:
+              summary: The overlay's port filter is rejecting packets.
+              description: 0.067 incoming packets per second on machine2 are not allowed by [filter].
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m

@@ -191,7 +191,7 @@ groups:
         annotations:
           summary: The path between two machines has packet loss.
           description: >-
-            {{ $value | humanize }} datagrams per second are lost from {{ $labels.peer }} to
+            {{ $value | printf "%.2f" }} datagrams per second are lost from {{ $labels.peer }} to
             {{ $labels.instance }}.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
 
@@ -246,8 +246,7 @@ groups:
         annotations:
           summary: The overlay's port filter is rejecting packets.
           description: >-
-            {{ $value | humanize }} {{ $labels.direction }} packets per second on {{ $labels.instance }} are not allowed by
-            [filter].
+            {{ $value | printf "%.3f" }} incoming packets per second on {{ $labels.instance }} are not allowed by [filter].
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
 
       - alert: HushwireMemberOutsideOverlay
