@@ -301,6 +301,44 @@ tests:
           - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine2", reason="member_outside_overlay"}
             value: 1
 
+  - name: one member leaves the overlay, and then the last one
+    interval: 15s
+    input_series:
+      # machine1's counter stops when its own member leaves too. One scrape of machine2 fails.
+      - { series: 'hushwire_dropped_packets_total{instance="machine1", hushwire_config="production", reason="member_outside_overlay"}', values: "0+1x40 40x60" }
+      - { series: 'hushwire_member_outside_overlay{instance="machine1", hushwire_config="production"}', values: "0x39 1x40 0x20" }
+      - { series: 'hushwire_member_outside_overlay{instance="machine2", hushwire_config="production"}', values: "1x55 stale 1x23 0x20" }
+      # Another cluster has the same names. One of its members is outside for only two minutes.
+      - { series: 'hushwire_member_outside_overlay{instance="machine1", hushwire_config="staging"}', values: "0x100" }
+      - { series: 'hushwire_member_outside_overlay{instance="machine2", hushwire_config="staging"}', values: "0x15 1x7 0x76" }
+    alert_rule_test:
+      - alertname: HushwireMemberOutsideOverlay
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: machine1, hushwire_config: production, reason: member_outside_overlay }
+            exp_annotations:
+              summary: An Alertmanager is outside the overlay.
+              description: >-
+                The Alertmanager on machine1 gossips to another member, which is outside the overlay. Unless strict in
+                [filter] blocks that gossip, silences are sent in plaintext.
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
+          - exp_labels: { severity: warning, instance: machine2, hushwire_config: production }
+            exp_annotations:
+              summary: An Alertmanager is outside the overlay.
+              description: >-
+                The Alertmanager on machine2 has its gossip port open outside the overlay. Unless strict in [filter]
+                blocks that gossip, silences are sent in plaintext.
+              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 16m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine1", hushwire_config="production"}
+            value: 1
+          - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine2", hushwire_config="production"}
+            value: 1
+      - { expr: ALERTS, eval_time: 23m }
+
   - name: one of three hosts is cut off
     interval: 15s
     input_series:

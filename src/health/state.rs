@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, Machine};
 use super::status::{PeerStatus, Status};
-use super::warning::Warning;
+use super::warning::{Kind, Outside, Warning};
 use crate::cause::Cause;
 use crate::tunnel::Symptom;
 
@@ -53,6 +53,12 @@ impl DaemonState {
 
     pub(crate) fn fallback(&self, peer: &PeerStatus) -> Option<Fallback> {
         self.fallbacks.get(&peer.public_key).copied()
+    }
+
+    /// Returns true if the local Alertmanager has its gossip port open outside the overlay.
+    pub(crate) fn is_member_outside(&self) -> bool {
+        let mut kinds = self.warnings.iter().map(|warning| warning.kind);
+        kinds.any(|kind| matches!(kind, Kind::Outside(Outside::CutOff | Outside::Plaintext)))
     }
 
     /// Returns the text of each warning, plus a warning for each peer that is up while its TCP

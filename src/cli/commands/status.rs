@@ -24,7 +24,6 @@ use crate::deployment::Deployment;
 use crate::doctor::{GENERAL_LAUNCHER_FIX, launcher_fix, socket_drops_note};
 use crate::health::state::{ClusterState, DaemonState, Fallback};
 use crate::health::status::{PeerStatus, Refusal, Refused, Status};
-use crate::health::warning::{Kind, Outside};
 use crate::process::drift::Drift;
 use crate::text::wrap::{self, duration, flow};
 use crate::tunnel::{Counters, DropReason};
@@ -201,11 +200,7 @@ fn local_warnings(
     environment: &Environment,
     deployment: &Deployment,
 ) -> Vec<String> {
-    let mut kinds = status.warnings.iter().map(|warning| warning.kind);
-    let is_outside =
-        kinds.any(|kind| matches!(kind, Kind::Outside(Outside::CutOff | Outside::Plaintext)));
-
-    let fix = is_outside.then(|| outside_overlay_fix(status, deployment)).flatten();
+    let fix = status.is_member_outside().then(|| outside_overlay_fix(status, deployment)).flatten();
     let drift = drift_warning(status, environment);
     fix.into_iter().chain(drift).chain(socket_drops_note(status)).collect()
 }

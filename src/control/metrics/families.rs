@@ -49,6 +49,11 @@ pub(super) fn render(status: &DaemonState, format: Format) -> String {
         "Hash of the settings in use, which ignores the layout and the comments of the file.",
         status.settings_hash.map(|hash| ([], hash as f64)),
     );
+    out.add_one(
+        "hushwire_member_outside_overlay",
+        "Whether the Alertmanager of this machine has its gossip port open outside the overlay.",
+        status.is_member_outside().into(),
+    );
     add_peers(status, &mut out);
     add_pairs(status, &mut out);
     add_fallbacks(status, &mut out);

@@ -165,6 +165,39 @@ fn critical_alerts_fire_for_a_missing_member_and_for_one_that_runs_alone() {
     prometheus.wait_for_alerts(&["HushwireMemberAlone "]);
 }
 
+/// No member stays on the overlay, so no machine counts gossip to an address outside it.
+#[test]
+fn alert_fires_while_the_last_member_is_outside_the_overlay() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
+    let flags = tunnels[0].alertmanager_flags();
+    let mut alertmanager = Alertmanager::start(lab.machine(1), &flags);
+    let prometheus = Prometheus::start(lab.machine(3));
+    let wait_until_all_are_inside = || {
+        wait_for("the gauge to be 0 on all machines", seconds(60), || {
+            (prometheus.query("hushwire_member_outside_overlay == 0")?.len() == 3).then_some(())
+        });
+        prometheus.wait_for_alerts(&[]);
+    };
+    wait_until_all_are_inside();
+
+    // The second pair of flags is what `--migrate=advertise` sets.
+    for (listen, advertise) in [("192.0.2.1", "192.0.2.1"), ("0.0.0.0", "10.99.0.1")] {
+        alertmanager.restart(&[
+            format!("--cluster.listen-address={listen}:9094"),
+            format!("--cluster.advertise-address={advertise}:9094"),
+        ]);
+        prometheus.wait_for_alerts(&["HushwireMemberOutsideOverlay "]);
+        let outside = prometheus.query("hushwire_member_outside_overlay == 1").unwrap();
+        let instances = Vec::from_iter(outside.iter().map(|labels| &labels["instance"]));
+        assert_eq!(instances, ["192.0.2.1:9586"]);
+
+        alertmanager.restart(&flags);
+        wait_until_all_are_inside();
+    }
+}
+
 #[test]
 fn guide_lists_each_metric_with_its_type_and_labels() {
     let lab = Lab::new(2);

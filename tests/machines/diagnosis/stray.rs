@@ -24,13 +24,12 @@ fn leaks(strict: &str) -> bool {
         Alertmanager::start(tunnels[index].machine(), &flags.concat())
     });
     first.wait_for_members(&members(2, Family::V4), seconds(20));
-    let strays = || {
-        let (_, text) =
-            http::request(lab.machine(1), ([127, 0, 0, 1], 9586).into(), "GET", "/metrics", "")
-                .ok()?;
-        let series = "hushwire_dropped_packets_total{reason=\"member_outside_overlay\"} ";
-        text.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok())
+    let metric = |number: usize, series: &str| {
+        let server = ([127, 0, 0, 1], 9586).into();
+        let (_, text) = http::request(lab.machine(number), server, "GET", "/metrics", "").ok()?;
+        text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse::<u64>().ok())
     };
+    let strays = || metric(1, "hushwire_dropped_packets_total{reason=\"member_outside_overlay\"}");
     assert_eq!(strays(), Some(0));
     let healthy = crate::support::doctor::diagnosed(&tunnels[0], "healthy", &[]);
     assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
@@ -39,6 +38,10 @@ fn leaks(strict: &str) -> bool {
     let capture = Capture::start(lab.machine(2), "eth0");
     second.restart(&["--cluster.advertise-address=192.0.2.2:9094".into()]);
     wait_for("the metric to rise", seconds(30), || strays().filter(|count| *count > 0));
+    wait_for("the gauge to name only the second machine", seconds(30), || {
+        let gauges = [1, 2, 3].map(|number| metric(number, "hushwire_member_outside_overlay"));
+        (gauges == [Some(0), Some(1), Some(0)]).then_some(())
+    });
     first.silence(&random_text(2000));
     for tunnel in &tunnels {
         let (said, _) = wait_for("doctor to name the member", seconds(30), || {

@@ -250,13 +250,18 @@ groups:
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
 
       - alert: HushwireMemberOutsideOverlay
-        expr: rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[3m]) > 0
+        # The gauge names the machine whose member is outside. The counter names those that gossip to such a member, even
+        # if it has no hushwire, but stops once the last member has left the overlay. Only the counter has `reason`.
+        expr: |
+          max_over_time(hushwire_member_outside_overlay[2m]) == 1
+          or rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[3m]) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: An Alertmanager has joined the cluster from outside the overlay.
+          summary: An Alertmanager is outside the overlay.
           description: >-
-            The Alertmanager on {{ $labels.instance }} gossips to an address outside the overlay. Unless [filter] has
-            strict, it sends silences there in plaintext.
+            The Alertmanager on {{ $labels.instance }}
+            {{ if $labels.reason }}gossips to another member, which is{{ else }}has its gossip port open{{ end }}
+            outside the overlay. Unless strict in [filter] blocks that gossip, silences are sent in plaintext.
           runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
