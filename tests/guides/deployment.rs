@@ -311,6 +311,53 @@ fn stat_panels_show_the_present_state() {
     }
 }
 
+/// Two clusters on hosts and two in Kubernetes have the same names, and three members each.
+#[test]
+#[ignore = "needs promtool: scripts/test.sh runs it"]
+fn stat_panel_counts_the_missing_members_of_each_cluster() {
+    // The members that each Alertmanager lists. "stale" is a stopped one, and "closed" has no
+    // gossip port.
+    const HEALTHY: [&str; 3] = ["3", "3", "3"];
+    const ONE_STOPPED: [&str; 3] = ["2", "2", "stale"];
+    for (clusters, missing) in [
+        ([HEALTHY; 4], Some(0)),
+        ([HEALTHY, ["3", "3", "closed"], HEALTHY, HEALTHY], Some(2)),
+        ([HEALTHY, HEALTHY, HEALTHY, ["2", "2", "1"]], Some(2)),
+        ([ONE_STOPPED; 4], Some(4)),
+        // An extra member in one cluster must not hide a missing one in another.
+        ([["4"; 3], HEALTHY, ONE_STOPPED, HEALTHY], Some(1)),
+        ([["stale"; 3]; 4], None),
+    ] {
+        let mut series = Vec::new();
+        for (cluster, counts) in clusters.into_iter().enumerate() {
+            for (member, count) in counts.into_iter().enumerate() {
+                let (hushwire, alertmanager) = if cluster < 2 {
+                    let host = format!("hushwire_config='{cluster}', instance='m{member}");
+                    (format!("{host}:9586'"), format!("{host}:9093'"))
+                } else {
+                    let pod = format!("namespace='{cluster}', pod='am-{member}'");
+                    (
+                        format!("{pod}, hushwire_config='hushwire', instance='west-{member}'"),
+                        format!("{pod}, instance='10.244.{cluster}.{member}:9093'"),
+                    )
+                };
+                let mut add = |metric: &str, job: &str, labels: &str, values: &str| {
+                    let name = format!("{metric}{{job='{job}', {labels}}}");
+                    series.push(json!({"series": name, "values": values}));
+                };
+                add("up", "hushwire", &hushwire, "1 1 1");
+                add("hushwire_configured_members", "hushwire", &hushwire, "3 3 3");
+                let (metric, values) = match count {
+                    "closed" => ("alertmanager_cluster_enabled", "0 0 0".to_owned()),
+                    _ => ("alertmanager_cluster_members", format!("3 3 {count}")),
+                };
+                add(metric, "alertmanager", &alertmanager, &values);
+            }
+        }
+        test_queries(&series, &[(query_of(&panel("Members missing")).to_owned(), missing)]);
+    }
+}
+
 /// Grafana shows the last value of a range however old it is, and paints "No data" in the colour
 /// of the first threshold.
 #[test]
@@ -351,7 +398,8 @@ fn test_queries(series: &[Value], expected: &[(String, Option<u32>)]) {
     }));
     let test = json!({"interval": "1m", "input_series": series, "promql_expr_test": checks});
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, json!({"tests": [test]}).to_string()).unwrap();
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/config/prometheus/alerts.yml");
+    fs::write(&file, json!({"rule_files": [rules], "tests": [test]}).to_string()).unwrap();
     test_with_promtool(file.path());
 }
 
