@@ -65,7 +65,7 @@ prometheusRule:
   enabled: false
   labels: {}
 
-# A ConfigMap for Grafana's dashboard sidecar.
+# A ConfigMap for Grafana's dashboard sidecar. With another `name`, the dashboard's uid and title are hushwire-NAME.
 dashboard:
   enabled: false
   labels:

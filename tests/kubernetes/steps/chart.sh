@@ -99,9 +99,25 @@ server_side_annotation() {
     sed -n 's#.*argocd.argoproj.io/sync-options: ##p' | diff - <(printf '%sServerSideApply=true\n' Prune=false, '')
 }
 
+# Grafana needs distinct uids and titles, and a uid of at most 40 characters. The last name is as long as the schema allows.
+dashboards_are_distinct() {
+  local name shipped=config/kubernetes/chart/files/dashboard.json longest=nineteen-characters
+  render_dashboard hushwire | cmp - $shipped || fail 'the default name changes the dashboard'
+  for name in hushwire team team-hushwire hushwire-team "${longest%s}z" "$longest"; do render_dashboard "$name"; done >dashboards.json
+  jq --slurp --exit-status 'all(map(.uid), map(.title); unique | length == 6) and all(.uid | length <= 40)
+    and (map(del(.uid, .title)) | unique | length == 1)' dashboards.json
+  refused "values don't meet the specifications of the schema" --set "name=${longest}x"
+}
+
+# render_dashboard NAME: renders it in a release whose name is as long as Helm allows.
+render_dashboard() {
+  release=$(printf '%-53s' "$1" | tr ' ' x) render --show-only templates/monitoring.yaml --set "name=$1,dashboard.enabled=true" |
+    to_json | jq --exit-status --join-output ".data[\"$1.json\"]"
+}
+
 # render ARGUMENT...
 render() {
-  helm template hushwire "${chart:-config/kubernetes/chart}" --kube-version 1.30.0 --set site=west \
+  helm template "${release:-hushwire}" "${chart:-config/kubernetes/chart}" --kube-version 1.30.0 --set site=west \
     --set-file peers.west=west.toml "$@"
 }
 

@@ -57,6 +57,14 @@ spec:
             runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiresidecarsmissing
 {{- end }}
 {{- if .Values.dashboard.enabled }}
+{{- $dashboard := .Files.Get "files/dashboard.json" }}
+{{- /* If two dashboards share a uid or a title, Grafana stops importing all dashboards of their provider. */}}
+{{- /* A uid may have 40 characters, and the schema limits the name to 19. */}}
+{{- if ne $name "hushwire" }}
+  {{- range $key := list "uid" "title" }}
+    {{- $dashboard = replace (printf `%q: "hushwire"` $key) (printf `%q: "hushwire-%s"` $key $name) $dashboard }}
+  {{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -67,5 +75,5 @@ metadata:
     {{- include "hushwire.labels" . | fromYaml | merge dict .Values.dashboard.labels | toYaml | nindent 4 }}
 data:
   {{ $name }}.json: |
-    {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+    {{- $dashboard | nindent 4 }}
 {{- end }}
