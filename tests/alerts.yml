@@ -301,6 +301,14 @@ tests:
           - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine2", reason="member_outside_overlay"}
             value: 1
 
+  - name: a member outside the overlay, with a scrape every two minutes
+    interval: 2m
+    input_series:
+      - { series: 'hushwire_dropped_packets_total{instance="machine1", reason="member_outside_overlay"}', values: "0+8x10" }
+      - { series: 'hushwire_member_outside_overlay{instance="machine2"}', values: "1x10" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 11m30s, exp_samples: [{ labels: "{}", value: 2 }] }
+
   - name: one member leaves the overlay, and then the last one
     interval: 15s
     input_series:
@@ -331,7 +339,7 @@ tests:
               runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 16m
+        eval_time: 17m
         exp_samples:
           - labels: ALERTS{alertname="HushwireMemberOutsideOverlay", alertstate="firing", severity="warning", instance="machine1", hushwire_config="production"}
             value: 1

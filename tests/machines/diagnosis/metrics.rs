@@ -52,7 +52,7 @@ impl<'lab> Prometheus<'lab> {
             path.display().to_string()
         };
         let mut rules = ALERTS.replace("m])", "s])");
-        for minutes in ["3m", "5m", "10m", "15m", "20m"] {
+        for minutes in ["3m", "5m", "6m", "10m", "15m", "20m"] {
             rules = rules.replace(&format!("for: {minutes}\n"), "for: 3s\n");
         }
         let rules = file("alerts.yml", &rules);

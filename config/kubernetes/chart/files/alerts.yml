@@ -254,8 +254,8 @@ groups:
         # if it has no hushwire, but stops once the last member has left the overlay. Only the counter has `reason`.
         expr: |
           max_over_time(hushwire_member_outside_overlay[2m]) == 1
-          or rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[3m]) > 0
-        for: 5m
+          or rate(hushwire_dropped_packets_total{reason="member_outside_overlay"}[4m]) > 0
+        for: 6m
         labels:
           severity: warning
         annotations:
