@@ -44,7 +44,7 @@ readonly PARTS='
   documentation       all      -                         rustdoc
   dependencies        all      -                         cargo-deny
   test-package-lints  all      -                         clippy for tests/{bench,fuzz,time}
-  architectures       all      -                         type checks for other architectures
+  architectures       all      -                         clippy for aarch64, type checks for others
   oldest-rust         all      -                         type checks with the oldest Rust
   release             all      -                         builds all files of a release
   kubernetes          all      release                   scripts/kubernetes.sh
@@ -352,10 +352,13 @@ comments_fit() {
   (($? == 1)) || { echo 'wrap these comments at 100 columns' && return 1; }
 }
 
-# --all-targets omits the suites with `test = false`, and overrides --test.
 part_lints() {
-  shell_scripts | xargs --delimiter '\n' shellcheck --external-sources &&
-    clippy --locked --all-targets && clippy --locked --test '*'
+  shell_scripts | xargs --delimiter '\n' shellcheck --external-sources && lint_crate
+}
+
+# lint_crate OPTION...: --all-targets omits the suites with `test = false`, and overrides --test.
+lint_crate() {
+  clippy --locked "$@" --all-targets && clippy --locked "$@" --test '*'
 }
 
 # Prints the files that are shell scripts by their name or their first line.
@@ -401,11 +404,14 @@ part_oldest_rust() {
     cargo check --locked --quiet --target-dir target/oldest --lib --bins --test '*'
 }
 
-# Type-checks the seccomp filter of each architecture, and the stub for all others. ring's C code need not be compiled.
+# Lints for aarch64, as the workflow's second runner does. Type-checks the seccomp filter of each other architecture, and the stub
+# for the rest. In the cached target/workspace, Cargo could mistake another checkout's result for ours.
 part_architectures() {
-  local targets=({aarch64,riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
-  rust_targets "${targets[@]}" &&
-    TARGET_CC=true TARGET_AR=true cargo check --locked --quiet --target-dir target/workspace "${targets[@]/#/--target=}"
+  local linted=aarch64-unknown-linux-gnu checked=({riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
+  # ring's C code need not be compiled.
+  local -x TARGET_CC=true TARGET_AR=true CARGO_TARGET_DIR=target/architectures
+  rust_component clippy && rust_targets "$linted" "${checked[@]}" && lint_crate --target "$linted" &&
+    cargo check --locked --quiet "${checked[@]/#/--target=}"
 }
 
 # Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.

@@ -275,7 +275,9 @@ pub(super) fn interface_of(fd: BorrowedFd<'_>) -> io::Result<Interface> {
     checked(unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNGETIFF, &raw mut request) })?;
     // SAFETY: TUNGETIFF has filled `ifru_flags`, and any bits are a `c_short`.
     let flags = i32::from(unsafe { request.ifr_ifru.ifru_flags });
-    let name = request.ifr_name.iter().map(|&byte| byte as u8).take_while(|&byte| byte != 0);
+    // `c_char` is signed on some architectures, and unsigned on others.
+    let bytes = request.ifr_name.iter().flat_map(|byte| byte.to_ne_bytes());
+    let name = bytes.take_while(|&byte| byte != 0);
     let name = String::from_utf8_lossy(&name.collect::<Vec<u8>>()).into_owned();
     Ok(Interface { name, flags })
 }
