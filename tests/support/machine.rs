@@ -18,10 +18,18 @@ use super::{seconds, wait_for};
 
 /// The script of the holder: `cat` ends when the pipe from the test closes.
 ///
-/// It hides the host's /var/lib/hushwire, which the launcher reads despite `$STATE_DIRECTORY`.
+/// It hides the host's /var/lib/hushwire, which the launcher reads despite `$STATE_DIRECTORY`. It
+/// also restores the kernel's defaults for IPv4: a new namespace inherits the host's settings,
+/// which Docker, systemd, VPNs and hardening guides change.
 const HOLD: &str = "set -e
     mount -t tmpfs machine /run
     [ ! -d /var/lib/hushwire ] || mount -t tmpfs -o mode=755 machine /var/lib/hushwire
+    cd /proc/sys/net/ipv4/conf
+    for it in */forwarding */rp_filter */src_valid_mark */route_localnet */accept_local \
+        */proxy_arp */arp_filter */arp_ignore */arp_announce */promote_secondaries
+    do echo 0 >$it; done
+    for it in */accept_redirects */send_redirects; do echo 1 >$it; done
+    cd /
     ip link set lo up
     echo held
     exec cat";

@@ -314,8 +314,11 @@ fn wg_quick_sets_device_up_and_down() {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(&file, text).unwrap();
         }
+        // wg-quick prefers the kernel's WireGuard, so hide its type of interface and its module.
         let command = format!(
-            "umask 077; WG_QUICK_USERSPACE_IMPLEMENTATION='{HUSHWIRE}' wg-quick {what} {}",
+            "ip() {{ [[ $* != *'type wireguard' ]] && command ip \"$@\"; }}; export -f ip
+             mount -t tmpfs modules /sys/module
+             umask 077; WG_QUICK_USERSPACE_IMPLEMENTATION='{HUSHWIRE}' wg-quick {what} {}",
             file.display()
         );
         machine.run("bash", &["-c", &command])
