@@ -141,6 +141,8 @@ Start here, on each machine, and then follow the README:
 
 Or create a bare interface and configure it with the WireGuard tools:
   hushwire wg0
+
+wg-quick starts hushwire only if the kernel has no WireGuard:
   WG_QUICK_USERSPACE_IMPLEMENTATION=hushwire wg-quick up ./wg0.conf
 
 Exit codes:
