@@ -132,7 +132,8 @@ download_additions() {
   [[ ! $WORK/debs/complete -nt $TREE || scripts/ansible.sh -nt $WORK/debs/complete ]] || return 0
   rm -rf "$WORK/debs"
   mkdir -p "$WORK/debs/partial"
-  flock scripts/lib/apt-install.sh apt-get update --quiet=2
+  # One dead source fails the update. If we need that source, the download fails by itself.
+  flock scripts/lib/apt-install.sh apt-get update --quiet=2 || true
   flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
     -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests haproxy socat sudo netcat-openbsd

@@ -1,4 +1,5 @@
-//! The functions of `scripts/lib/common.sh` on machines without sudo, apt or git's history.
+//! The scripts of the build on other machines than ours: without sudo, apt or git's history, and
+//! with the settings of a used laptop.
 
 use std::process::{Command, Stdio};
 
@@ -73,4 +74,40 @@ fn missing_release_is_an_error_only_in_a_full_clone_that_has_others() {
     assert_eq!(history(9, "[0.1]=1111111 [0.2]=2222222"), (Some(0), "no".to_owned()));
     let (code, said) = history(9, "[0.1]=1111111 [0.2]=HEAD");
     assert!(code == Some(1) && said.contains("lacks the commit of 0.1 (1111111)"), "{said}");
+}
+
+/// Runs a script in which `apt_install` is `apt-install.sh` with `./policy` as its policy. The
+/// stand-in for apt cannot update, and runs `$DURING` as its installation.
+fn with_apt(script: &str) -> (Option<i32>, String) {
+    run(&format!(
+        r#"sed "s#=/usr/sbin/policy-rc.d#=$PWD/policy#; s#/run/systemd/system#/nowhere#
+            s/^main /boot_links() {{ :; }}; &/" "$0/scripts/lib/apt-install.sh" >apt-install.sh
+        apt-get() {{ case $* in update*) return 100 ;; *--simulate*) ;; *) eval "$DURING" >&2 ;; esac; }}
+        ask() {{ if "$@"; then echo allowed; else echo "denied $?"; fi >>answers; }}
+        export -f apt-get ask
+        apt_install() {{ EUID=0 bash apt-install.sh nftables; }}
+        {{ {script}
+        }} 2>log || cat log
+        cat answers"#
+    ))
+}
+
+#[test]
+fn installation_survives_a_dead_source_and_starts_no_service() {
+    let script = "DURING='ask ./policy nftables start' apt_install && ask test ! -e policy";
+    assert_eq!(with_apt(script), (Some(0), "denied 101 allowed".to_owned()));
+}
+
+#[test]
+fn policy_of_a_killed_installation_binds_no_other_and_is_removed_later() {
+    let script = "DURING='kill -KILL $$' apt_install || true
+        ask ./policy ssh restart; ask ./policy disabled '(restart)' 5
+        DURING='ask ./policy nftables start' apt_install && ask test ! -e policy";
+    assert_eq!(with_apt(script), (Some(0), "allowed denied 101 denied 101 allowed".to_owned()));
+}
+
+#[test]
+fn policy_of_the_administrator_stays() {
+    let script = "echo 'exit 104' >policy; DURING=: apt_install && ask sh policy";
+    assert_eq!(with_apt(script), (Some(0), "denied 104".to_owned()));
 }

@@ -2,11 +2,18 @@
 # Installs Debian packages for the tests and the demo. Their services start neither now nor at the next boot.
 #
 # Debian starts and enables what it installs, and firewalld would then block the machine's ports. So
-# /usr/sbin/policy-rc.d forbids starts while this runs (an existing policy stays), and the links that enable new units are
+# /usr/sbin/policy-rc.d forbids starts by our apt (an existing policy stays), and the links that enable new units are
 # undone afterwards. apt may remove no package, and upgrades only those that a new one requires.
 set -euo pipefail
 
 readonly POLICY=/usr/sbin/policy-rc.d
+# It binds only our own apt, so it does no harm beside another one, or if a killed run leaves it behind. invoke-rc.d puts the
+# action in parentheses for a disabled service, which it would not start without a policy either.
+# shellcheck disable=SC2016
+readonly OWN_POLICY='#!/bin/sh
+# A build of hushwire wrote this file for its own apt. You can delete it.
+[ -z "$HUSHWIRE_INSTALLS" ] || exit 101
+case $* in *\(*) exit 101 ;; esac'
 readonly INSTALL=(apt-get install --yes --no-install-recommends --no-remove --no-upgrade)
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 
@@ -16,7 +23,8 @@ main() {
   exec 9<"${BASH_SOURCE[0]}"
   flock 9
 
-  apt-get update --quiet=2
+  # One dead source fails the update. If we need that source, the installation fails by itself.
+  apt-get update --quiet=2 || notice 'apt-get update has failed; continuing with the package lists that apt has'
   # In Debian 13, Docker's client is a package of its own.
   if [[ " $* " == *' docker.io '* ]] && apt-cache show docker-cli >/dev/null 2>&1; then
     set -- "$@" docker-cli
@@ -26,12 +34,12 @@ main() {
   links_before=$(boot_links) has_own_policy=false
   trap restore EXIT
   trap 'exit 130' INT TERM HUP
-  if [[ ! -e $POLICY ]]; then
+  if [[ ! -e $POLICY ]] || cmp --silent "$POLICY" - <<<"$OWN_POLICY"; then
     has_own_policy=true
-    printf '#!/bin/sh\nexit 101\n' >"$POLICY"
+    echo "$OWN_POLICY" >"$POLICY"
     chmod 755 "$POLICY"
   fi
-  "${INSTALL[@]}" --quiet=2 "$@" >/dev/null 9<&-
+  HUSHWIRE_INSTALLS=yes "${INSTALL[@]}" --quiet=2 "$@" >/dev/null 9<&-
 }
 
 # As in common.sh: this script also works outside a clone.
