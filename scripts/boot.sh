@@ -39,6 +39,7 @@ main() {
   trap clean_up EXIT
   trap 'exit 130' INT TERM HUP
   collect_packages
+  forget_proxy
   run_steps
   report
 }

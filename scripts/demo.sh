@@ -31,6 +31,7 @@ main() {
 # run HUSHWIRE ALERTMANAGER: the part that needs root.
 run() {
   alertmanager=$2
+  forget_proxy
   work=$(mktemp --directory)
   trap clean_up EXIT
   trap 'exit 130' INT TERM

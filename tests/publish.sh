@@ -102,7 +102,6 @@ copy_tree() {
 
 # No client reads or changes the keys, logins or images of the user.
 configure_clients() {
-  unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
   export GNUPGHOME=$work/gnupg DOCKER_CONFIG=$work/docker REGISTRY_AUTH_FILE=$work/docker/config.json \
     SSL_CERT_FILE=$work/certificate HELM_{CACHE,CONFIG,DATA}_HOME="$work/helm" \
     CONTAINERS_CONF=$work/containers.conf CONTAINERS_STORAGE_CONF=$work/storage.conf

@@ -111,3 +111,12 @@ fn policy_of_the_administrator_stays() {
     let script = "echo 'exit 104' >policy; DURING=: apt_install && ask sh policy";
     assert_eq!(with_apt(script), (Some(0), "denied 104".to_owned()));
 }
+
+#[test]
+fn only_commands_in_namespaces_lose_the_proxy() {
+    let script = r#". ./common.sh; export {http,https,all}_proxy=proxy {HTTP,HTTPS,ALL}_PROXY=proxy
+        printf '#!/bin/sh\n[ "$5" = true ] || env | grep -c =proxy$ || true\n' >unshare
+        chmod +x unshare; PATH=$PWD:$PATH
+        in_namespaces curl | tail -n 1; in_namespaces curl >/dev/null; env | grep -c =proxy$"#;
+    assert_eq!(run(script), (Some(0), "0 6".to_owned()));
+}

@@ -193,6 +193,11 @@ python_venv() {
   python3 -c 'import ensurepip' 2>/dev/null || install_packages "Python's venv" python3-venv
 }
 
+# Call this after the last download. A test network cannot reach a proxy, and curl would send even requests for localhost there.
+forget_proxy() {
+  unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+}
+
 # in_namespaces COMMAND... runs a command in a new network and mount namespace, and without root also in a new user
 # namespace. Build everything before, because there is no network.
 in_namespaces() {
@@ -205,5 +210,5 @@ in_namespaces() {
     echo 'cannot make namespaces: run as root, or allow user namespaces' >&2
     return 1
   fi
-  "${namespace[@]}" sh -c 'ip link set lo up && exec "$@"' - "$@"
+  (forget_proxy && exec "${namespace[@]}" sh -c 'ip link set lo up && exec "$@"' - "$@")
 }
