@@ -23,7 +23,7 @@ main() {
   picture
   check_prerequisites
   build
-  local arguments=("${CARGO_TARGET_DIR:-target}/debug/hushwire" "$alertmanager")
+  local arguments=("$(target_directory)/debug/hushwire" "$alertmanager")
   ((EUID == 0)) || exec sudo env PATH="$PATH" NO_COLOR="${NO_COLOR-}" scripts/demo.sh --run "${arguments[@]}"
   run "${arguments[@]}"
 }

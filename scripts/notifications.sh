@@ -16,7 +16,7 @@ readonly PROGRAMS=(python3:python3 ip:iproute2 mount:mount unshare:util-linux ns
 prepare() {
   . scripts/lib/common.sh
   programs "${PROGRAMS[@]}"
-  [[ -n ${HUSHWIRE-} ]] || { need_rust && cargo build --release --locked --quiet; }
+  [[ -n ${HUSHWIRE-} ]] || { need_rust && cargo build --release --locked --quiet --target-dir target; }
 }
 
 main() {

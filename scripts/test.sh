@@ -553,7 +553,7 @@ part_units_and_manual() {
   local root units drop_in page unit
   root=$(mktemp -d)
   units=$root/usr/lib/systemd/system
-  DESTDIR=$root PREFIX=/usr BINARY=target/debug/hushwire scripts/install.sh >/dev/null || return 1
+  DESTDIR=$root PREFIX=/usr BINARY=$(target_directory)/debug/hushwire scripts/install.sh >/dev/null || return 1
   cp config/systemd/*-netns.service "$units"
   # systemd-analyze requires that the program of a unit exists.
   sed -i "s#/usr/bin/hushwire#$root&#" "$units"/*.service
@@ -696,7 +696,9 @@ part_migrations() {
 # As a contributor runs it: outside of namespaces. The gate needs root, so it runs the same binaries as an ordinary user.
 part_cargo_test() {
   local runner=()
-  ((EUID != 0)) || ! includes gate || runner=(--config "target.'cfg(unix)'.runner = 'scripts/lib/as-nobody.sh'")
+  # That runner finds the binary only in the clone's own target directory.
+  ((EUID != 0)) || ! includes gate ||
+    runner=(--target-dir target --config "target.'cfg(unix)'.runner = 'scripts/lib/as-nobody.sh'")
   cargo test "${runner[@]}" --locked --quiet --no-fail-fast -- --test-threads=4 --show-output
 }
 

@@ -120,3 +120,14 @@ fn only_commands_in_namespaces_lose_the_proxy() {
         in_namespaces curl | tail -n 1; in_namespaces curl >/dev/null; env | grep -c =proxy$"#;
     assert_eq!(run(script), (Some(0), "0 6".to_owned()));
 }
+
+#[test]
+#[ignore = "needs cargo in PATH: scripts/test.sh runs it"]
+fn target_directory_follows_the_settings_of_cargo() {
+    let script = r#"unset CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR; . "$0/scripts/lib/owner.sh"
+        mkdir .cargo src; touch src/lib.rs
+        printf '[package]\nname = "a"\nedition = "2021"\n[workspace]\n' >Cargo.toml
+        printf '[build]\ntarget-dir = "/all builds"\n' >.cargo/config.toml
+        target_directory; CARGO_TARGET_DIR=/other target_directory"#;
+    assert_eq!(run(script), (Some(0), "/all builds /other".to_owned()));
+}

@@ -24,7 +24,7 @@ run_for_owner() {
   # A signal interrupts `wait` before the child has cleaned up.
   until wait "$!"; status=$?; [[ ! -e /proc/$! ]]; do :; done
   trap '' INT TERM HUP
-  return_files "$start" "$clone" "${CARGO_HOME-}" "${RUSTUP_HOME-}"
+  return_files "$start" "$clone" "${CARGO_HOME-}" "${RUSTUP_HOME-}" "$(cd "$clone" && target_directory 2>/dev/null)"
   exit "$status"
 }
 
@@ -48,6 +48,11 @@ use_rust_of() {
 # as_builder COMMAND...: runs a command as the user whose Rust it is, if that user may write to the clone.
 as_builder() {
   if [[ -n ${HUSHWIRE_BUILDER-} && ! -O . ]]; then as_user "$HUSHWIRE_BUILDER" "$@"; else "$@"; fi
+}
+
+# Prints the directory of a plain `cargo build`, which the environment or Cargo's settings may have moved.
+target_directory() {
+  as_builder cargo metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
 
 # as_user NAME COMMAND...

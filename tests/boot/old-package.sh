@@ -24,8 +24,8 @@ build() {
   printf '[profile.release.package.%s]\nopt-level = 0\n' '"*"' hushwire >"$cache/.cargo/config.toml"
   export CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16
   export DPKG_DEB_COMPRESSOR_TYPE=none
-  # The old scripts expect the binary in their own target directory.
-  unset CARGO_TARGET_DIR
+  # The old scripts expect the binary in their own target directory, whatever Cargo's settings say.
+  export CARGO_TARGET_DIR=$sources/target
   # They would package the binary of this version.
   unset BINARIES
   # They ask git for a date, and target/boot may be a link to a directory outside the clone.
