@@ -97,11 +97,13 @@ fail() {
   exit 1
 }
 
-# Untracked files count, because the tarball and the chart copy whole directories.
+# Untracked files count, and in config/ also ignored ones, because the tarball and the chart copy whole directories.
 check_commit() {
-  local changes tags
+  local changes ignored tags
   changes=$(git status --porcelain --untracked-files=normal) || fail 'a release is built from a git clone'
   [[ -z $changes ]] || fail 'the tree has uncommitted changes; commit or remove them:' "$changes"
+  ignored=$(git ls-files --others config)
+  [[ -z $ignored ]] || fail 'git ignores these files, but the release would contain them; move them out of config/:' "$ignored"
   tags=$(git tag --points-at HEAD 'v[0-9]*')
   [[ -z $tags ]] || grep --quiet --line-regexp --fixed-strings "v$VERSION" <<<"$tags" ||
     fail "this commit has the tag $tags, but Cargo.toml has the version $VERSION; make them agree"

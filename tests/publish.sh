@@ -16,7 +16,7 @@ readonly HOST=192.0.2.1
 readonly REGISTRY=$HOST:5000/monitoring KEY=publisher@example.org
 readonly STEPS=(
   bad_arguments_are_refused bad_key_is_refused key_without_an_address_is_refused
-  dirty_tree_is_refused tag_of_another_version_is_refused
+  dirty_tree_is_refused ignored_file_is_refused tag_of_another_version_is_refused
   binary_of_another_architecture_is_refused unreachable_registry_is_refused missing_login_is_refused
   interrupted_release_is_completed published_version_is_refused
   image_runs image_has_both_architectures chart_renders_and_names_the_image chart_is_a_dependency
@@ -202,6 +202,14 @@ dirty_tree_is_refused() {
   echo >>tree/README.md
   refused 'uncommitted changes' --key $KEY $REGISTRY
   git -C tree checkout --quiet README.md
+}
+
+ignored_file_is_refused() {
+  mkdir -p tree/.git/info
+  echo '*.key' >tree/.git/info/exclude
+  touch tree/config/docker/private.key
+  refused $'out of config/:\nconfig/docker/private.key' --key $KEY $REGISTRY
+  rm tree/config/docker/private.key
 }
 
 tag_of_another_version_is_refused() {
