@@ -29,7 +29,11 @@ main() {
   . scripts/lib/common.sh
   need_rust
   [[ -z $verify || -e .git ]] || lacks '--verify builds the last commit again, so it needs a git clone'
-  programs podman:podman jq:jq
+  # Debian's podman only recommends uidmap, but needs it without root.
+  local needed=(podman:podman jq:jq)
+  ((EUID == 0)) || needed+=(newuidmap:uidmap)
+  programs "${needed[@]}"
+  podman info >/dev/null || lacks 'The image needs podman, which does not work for this user: fix the error above, or use sudo'
   install_cargo_deny
   # shellcheck disable=SC2086
   deny check licenses bans sources $advisories
