@@ -35,7 +35,7 @@ readonly PARTS='
   manifests           default  programs                  the types of the Kubernetes examples
   units-and-manual    default  programs,build            systemd-analyze and mandoc
   python              gate     programs                  ruff, mypy and the Python unit tests
-  package             gate     -                         builds the Debian package and the RPM
+  package             gate     -                         builds both packages, and checks modes and size
   last-release        gate     -                         builds the last release, once
   boot-tree           gate     -                         downloads a Debian to boot, once
   boot                gate     package                   scripts/boot.sh --gate; with --all, --short
@@ -126,6 +126,8 @@ readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static 
 # For --all.
 readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
+# The largest allowed size of the packaged binary, in bytes, for each architecture on which it has been measured.
+declare -rA MAX_BYTES=([x86_64]=6000000)
 # The lints find all other shell scripts by themselves.
 readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
@@ -448,6 +450,16 @@ part_package() {
     return 1
   ! grep --invert-match --extended-regexp '^(l|[-d]rwxr-xr-x|-rw-r--r--)' <<<"$files" ||
     { echo 'the modes of these files depend on the umask' && return 1; }
+  binary_is_small "target/packages/hushwire.$ARCH"
+}
+
+# package.sh itself has no limit, because other compilers and profiles give other sizes.
+binary_is_small() {
+  local size limit=${MAX_BYTES[$ARCH]-}
+  size=$(stat --format %s "$1") || return 1
+  [[ $limit ]] || { echo "NOT CHECKED: the size of the binary, $size bytes, because $ARCH has no limit" && return; }
+  echo "the binary has $size bytes, of at most $limit"
+  ((size <= limit)) || { echo 'make it smaller, or raise MAX_BYTES in scripts/test.sh' && return 1; }
 }
 
 part_last_release() {
@@ -573,7 +585,7 @@ part_units_and_manual() {
     rm -r "$unit.d"
   done
   rm -r "$root"
-  for page in config/man/*; do
+  for page in config/man/*.[58]; do
     mandoc -T lint -W warning "$page" || return 1
     # man succeeds despite warnings.
     [[ -z $(MANWIDTH=80 LC_ALL=C.UTF-8 man --warnings --local-file "$page" 2>&1 >/dev/null) ]] || return 1

@@ -9,18 +9,13 @@ use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::support::{seconds, wait_for};
 
-/// The largest allowed size of the program.
-const MAX_BYTES: u64 = 6_000_000;
-
 fn context() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("target/image")
 }
 
 #[test]
-fn image_is_small_and_finds_its_peer_by_name() {
-    let program = context().join("hushwire");
-    let size = program.metadata().expect("scripts/image.sh builds it").len();
-    assert!(size < MAX_BYTES, "{size} bytes");
+fn image_finds_its_peer_by_name() {
+    assert!(context().join("hushwire").exists(), "scripts/image.sh builds the binary");
     let machine = Machine::new("machine1");
     let docker = Docker::start(&machine, &[]);
     docker.cli(&["build", "--tag", "hushwire", context().to_str().expect("a path of ASCII")]);
@@ -55,7 +50,6 @@ fn image_is_small_and_finds_its_peer_by_name() {
             (docker.inspect(name, "{{.State.Health.Status}}") == "healthy").then_some(())
         });
     }
-    println!("the program of the image: {:.2} MB", size as f64 / 1e6);
 }
 
 #[test]
