@@ -34,7 +34,7 @@ main() {
   check_key
   find_maintainer
   [[ -z $BINARIES ]] || check_binaries
-  conda_program oras oras
+  install_oras
   check_registry
 
   rm -rf target/packages

@@ -373,7 +373,7 @@ shell_scripts() {
 # Each version of clippy has findings of its own. They fail the run with the workflow's version, or if $CI is set.
 clippy() {
   local pinned version
-  pinned=$(sed -n 's/.*image: rust:\([0-9.]*\).*/\1/p' .github/workflows/test.yml)
+  pinned=$(sed -n 's/.*image: rust:\([0-9]*\.[0-9]*\).*/\1/p' .github/workflows/test.yml)
   version=$(cargo clippy --version | sed 's/^clippy 0\.\(1\.[0-9]*\).*/\1/')
   if [[ -n ${CI-} || $version == "$pinned" ]]; then
     cargo clippy --quiet "$@" -- -D warnings

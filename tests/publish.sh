@@ -56,7 +56,7 @@ install_programs() {
     "$other-linux-gnu-gcc:"{"gcc-${other/_/-}-linux-gnu","libc6-dev-$(ARCH=$other debian_arch)-cross"}
   conda_program actionlint actionlint
   conda_program helm kubernetes-helm
-  conda_program oras oras
+  install_oras
 }
 
 build() {

@@ -131,3 +131,25 @@ fn target_directory_follows_the_settings_of_cargo() {
         target_directory; CARGO_TARGET_DIR=/other target_directory"#;
     assert_eq!(run(script), (Some(0), "/all builds /other".to_owned()));
 }
+
+/// Returns the rest of each line of a text that begins with `key`, after its indentation.
+fn values<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
+    text.lines().filter_map(|line| line.trim_start().strip_prefix(key)).collect()
+}
+
+#[test]
+fn workflows_name_one_exact_version_of_rust() {
+    let images = values(include_str!("../.github/workflows/test.yml"), "image: rust:");
+    assert!(matches!(images[..], [image] if image.split('.').count() == 3), "{images:?}");
+    assert_eq!(values(include_str!("../.github/workflows/weekly.yml"), "image: rust:"), images);
+}
+
+#[test]
+fn job_with_the_signing_key_pins_its_actions_by_commit() {
+    let actions = values(include_str!("../.github/workflows/release.yml"), "- uses: ");
+    assert!(!actions.is_empty());
+    for action in actions {
+        let commit = action.split(['@', ' ']).nth(1).unwrap();
+        assert!(commit.len() == 40 && commit.bytes().all(|it| it.is_ascii_hexdigit()), "{action}");
+    }
+}

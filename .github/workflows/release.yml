@@ -23,11 +23,19 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      # This job holds the signing key, so its actions are pinned by commit: a tag can be moved.
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      # The script fetches oras with micromamba.
-      - uses: mamba-org/setup-micromamba@v3
+      # With micromamba, the script fetches the version of oras that scripts/lib/common.sh names.
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          micromamba-version: 2.0.5-0
+      - name: Install the Rust of test.yml
+        run: |
+          version=$(sed -n 's/.*image: rust:\([0-9.]*\).*/\1/p' .github/workflows/test.yml)
+          rustup run --install "${version:?}" rustc --version
+          echo "RUSTUP_TOOLCHAIN=$version" >>"$GITHUB_ENV"
       # The script runs as root, because it installs packages. So root needs the login and the key.
       - name: Log in
         env:
@@ -57,7 +65,9 @@ jobs:
           fi
           echo "KEY=$KEY" >>"$GITHUB_ENV"
       - name: Publish
-        run: sudo env PATH="$PATH" RUSTUP_HOME="$HOME/.rustup" scripts/publish.sh --key "$KEY" "$REGISTRY"
+        run: |
+          sudo env PATH="$PATH" RUSTUP_HOME="$HOME/.rustup" RUSTUP_TOOLCHAIN="$RUSTUP_TOOLCHAIN" \
+            scripts/publish.sh --key "$KEY" "$REGISTRY"
       - name: Attach the packages to a GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

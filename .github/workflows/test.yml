@@ -19,11 +19,12 @@ jobs:
         # The packages are built for both architectures.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    # The tests, a release build, and the transfers of tests/netns.
+    timeout-minutes: 90
     # The script installs Debian's packages, and the tests create namespaces and TUN devices.
     container:
-      # Each new clippy has new findings. scripts/test.sh reads this version.
-      image: rust:1.95-bookworm
+      # release.yml builds with this version. scripts/test.sh reads it too, because each new clippy has new findings.
+      image: rust:1.95.0-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -45,6 +46,8 @@ jobs:
       - run: scripts/test.sh
         env:
           HUSHWIRE_TEST_REQUIRE_TUNNEL: 1
+      - name: Build the packages, and test their binary's tunnel
+        run: scripts/test.sh --part netns
 
   # cargo-deny checks the crates for known vulnerabilities, and their licences and sources.
   dependencies:

@@ -6,6 +6,8 @@
 readonly BORINGTUN=0.7.1 GOTATUN=0.10.2 DENY=0.20.2 AUDITABLE=0.7.7
 # Linter and type checker for the Python code in tests/, from PyPI.
 readonly RUFF=0.17.8 MYPY=2.5.0
+# The registry client of scripts/publish.sh, from conda-forge.
+readonly ORAS=1.2.3
 
 # The last commit of each earlier release that tests upgrade from, or roll back to.
 declare -grA RELEASES=([0.1]=ca651cb [0.2]=e3dc3ef [0.3]=2c05149 [0.4]=1a3d5b5 [0.6]=b129cf7 [0.7]=8dd9883 [0.10]=1f51738f
@@ -155,7 +157,11 @@ crate() {
 
 # conda_program PROGRAM PACKAGE installs a missing program that Debian 12 lacks from conda-forge to target/tools.
 conda_program() {
-  ! command -v "$1" >/dev/null || return 0
+  command -v "$1" >/dev/null || conda_install "$@"
+}
+
+# conda_install PROGRAM PACKAGE
+conda_install() {
   if ! command -v micromamba >/dev/null; then
     echo "$1 is missing: install it, or micromamba to fetch it from conda-forge" >&2
     return 1
@@ -163,6 +169,13 @@ conda_program() {
   notice "installing from conda-forge to target/tools: $2"
   micromamba create --quiet --yes --prefix "$PWD/target/tools/conda/$1" --channel conda-forge "$2" >&2 &&
     mkdir -p target/tools/bin && ln -sf "../conda/$1/bin/$1" target/tools/bin/
+}
+
+# Puts version $ORAS in PATH, even if the machine has another. Without micromamba, any installed oras will do.
+install_oras() {
+  command -v micromamba >/dev/null || { conda_program oras oras; return; }
+  PATH=$PWD/target/tools/conda/oras/bin:$PATH
+  [[ $(oras version 2>/dev/null) =~ ^Version:\ +"$ORAS"[^0-9] ]] || conda_install oras "oras==$ORAS"
 }
 
 # Installs cargo-deny: ready-made if possible, because its build takes two minutes.
