@@ -13,12 +13,13 @@ readonly USAGE='usage: scripts/test.sh [--quick | --gate | --all] [--part PART..
   --quick  runs only "cargo test" and a selection of tests/machines
   --gate   also runs the Python checks, builds the package, and tests the
            common procedures on booted machines; .ci/run uses it
-  --all    runs every part
+  --all    runs every part except fuzz, newer-timed, publishing and their
+           builds, which only --part runs
   --part   runs only these parts, after those that they need
   SUITE    runs only this suite of tests/, or with "lib" the unit tests
   --list   lists the parts'
 
-# Each part has a function part_NAME, and a place in a lane. Its needs matter only for --part.
+# Each part has a function part_NAME and, unless its level is extra, a place in a lane. Its needs matter only for --part.
 # name                level    needs                     what it does
 readonly PARTS='
   programs            quick    -                         installs Debian packages
@@ -40,6 +41,8 @@ readonly PARTS='
   boot-tree           gate     -                         downloads a Debian to boot, once
   boot                gate     package                   scripts/boot.sh --gate; with --all, --short
   more-programs       all      programs                  installs Docker, podman and boringtun-cli
+  migrations          all      programs,build            live migrations of tests/machines
+  notifications       all      package                   a short run of scripts/notifications.sh
   workflows           all      programs                  actionlint
   documentation       all      -                         rustdoc
   dependencies        all      -                         cargo-deny
@@ -50,17 +53,15 @@ readonly PARTS='
   kubernetes          all      release                   scripts/kubernetes.sh
   containers          all      more-programs,release     tests/containers
   newer-alertmanager  all      programs                  scripts/unstable.sh --launcher
-  newer-timed         all      newer-alertmanager        the timed tests with that Alertmanager
   netns               all      programs,build,package    tests/netns, with the packaged binary
   bench               all      package                   one short round of scripts/bench.sh
-  fuzz-build          all      programs                  compiles the fuzz targets
-  fuzz                all      fuzz-build                runs each for 10 s
-  publishing-build    all      more-programs             compiles for the other architecture
-  publishing          all      publishing-build,package  tests/publish.sh
   mistakes            all      package                   four sequences of scripts/mistakes.sh
   ansible             all      package                   scripts/ansible.sh --short
-  migrations          all      programs,build            live migrations of tests/machines
-  notifications       all      package                   a short run of scripts/notifications.sh'
+  newer-timed         extra    newer-alertmanager        the timed tests with that Alertmanager
+  fuzz-build          extra    programs                  compiles the fuzz targets
+  fuzz                extra    fuzz-build                runs each for 10 s
+  publishing-build    extra    more-programs             compiles for the other architecture
+  publishing          extra    publishing-build,package  tests/publish.sh'
 
 # The tests of tests/machines for --quick: one or a few for each thing that every user relies on.
 readonly QUICK=(
@@ -124,13 +125,15 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
 # For --gate. Its scripts would install them too, but while tests run.
 readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static sudo:sudo nc.openbsd:netcat-openbsd'
 # For --all.
-readonly MORE_PROGRAMS='c++:g++ dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
+readonly MORE_PROGRAMS='dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
 # The largest allowed size of the packaged binary, in bytes, for each architecture on which it has been measured.
 declare -rA MAX_BYTES=([x86_64]=6000000)
 # The lints find all other shell scripts by themselves.
 readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
+# For --gate and --all.
+readonly CACHE=/var/cache/hushwire-ci
 # The test packages. They have a directory of their own, whose lock no test waits for.
 readonly PACKAGES=(--locked --manifest-path tests/Cargo.toml --target-dir target/workspace)
 
@@ -147,7 +150,20 @@ main() {
   choose "$@"
   check_prerequisites
   programs cc:build-essential
+  ! includes gate || use_cache
   run_parts
+}
+
+# These are the same for each checkout, and take minutes: the booted machines' Debian tree, the packages of earlier
+# releases, and the dependencies of the test packages. Cargo still compiles our own code for each checkout.
+# The cache is root's, so another user's clone does without it.
+use_cache() {
+  local directory
+  for directory in boot workspace; do
+    if [[ $EUID == 0 && -O . && ! -e target/$directory ]] && mkdir -p target "$CACHE/$directory"; then
+      ln -sfn "$CACHE/$directory" target/
+    fi
+  done
 }
 
 check_prerequisites() {
@@ -165,8 +181,8 @@ check_prerequisites() {
   has_history || echo "without git's history: the tests with earlier releases will not run"
   includes all || return 0
   need_rustup 'the targets of other architectures'
-  command -v micromamba >/dev/null || hash actionlint helm oras 2>/dev/null ||
-    lacks '--all needs actionlint, helm and oras: install them, or micromamba to fetch them from conda-forge'
+  command -v micromamba >/dev/null || command -v actionlint >/dev/null ||
+    lacks '--all needs actionlint: install it, or micromamba to fetch it from conda-forge'
 }
 
 needs_packages() {
@@ -183,11 +199,10 @@ run_stages() {
   together lane_build lane_tools
   together lane_machines lane_slow_machines lane_small_suites lane_checks lane_virtual_time lane_packages
   part timed
-  together lane_systems lane_other_builds
-  together lane_transfers lane_smoke lane_mistakes lane_ansible
-  part newer-timed
   # Without builds beside them: on a busy machine, Alertmanagers behind HAProxy and socat have notified an alert twice.
   together lane_migrations lane_notifications
+  together lane_systems lane_other_builds
+  together lane_transfers lane_bench lane_mistakes lane_ansible
   for name in "${names[@]}"; do
     ! includes "${level_of[$name]}" || has_run "$name" || echo "Failed: no lane has run $name" >>"$results/failed"
   done
@@ -242,6 +257,14 @@ lane_packages() {
   input last-release
 }
 
+lane_migrations() {
+  part migrations
+}
+
+lane_notifications() {
+  part notifications
+}
+
 lane_systems() {
   input release
   part kubernetes
@@ -255,18 +278,14 @@ lane_other_builds() {
   part test-package-lints
   part architectures
   part oldest-rust
-  part fuzz-build
-  part publishing-build
 }
 
 lane_transfers() {
   part netns
 }
 
-lane_smoke() {
+lane_bench() {
   part bench
-  part fuzz
-  part publishing
 }
 
 lane_mistakes() {
@@ -277,14 +296,6 @@ lane_ansible() {
   part ansible
 }
 
-lane_migrations() {
-  part migrations
-}
-
-lane_notifications() {
-  part notifications
-}
-
 # Says which tests this level omits, and which command runs them.
 omitted() {
   local higher name parts
@@ -293,7 +304,7 @@ omitted() {
     return
   fi
   ! includes default || echo "Omitted, exempt from shellcheck: ${UNCHECKED_SCRIPTS[*]}"
-  for higher in default gate all; do
+  for higher in default gate all extra; do
     ! includes "$higher" || continue
     parts=
     [[ $higher != default ]] || parts=' the rest of machines and timed,'
@@ -340,7 +351,7 @@ rust_component() {
 
 part_more_programs() {
   # shellcheck disable=SC2086
-  programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN" && tests/publish.sh --install
+  programs $MORE_PROGRAMS && crate boringtun-cli "$BORINGTUN"
 }
 
 part_format() {
@@ -490,7 +501,7 @@ part_bench() {
 }
 
 part_fuzz_build() {
-  scripts/fuzz.sh --build
+  programs c++:g++ && scripts/fuzz.sh --build
 }
 
 # A short run of the fuzzers finds new errors close to the known inputs. Use `scripts/fuzz.sh 3600` for a thorough one.

@@ -3,7 +3,7 @@
 # unpacks them to target/unstable, and puts them first in PATH. Docker uses the runc of this host. Needs root.
 #
 # With --launcher, it tests only `hushwire exec`, `strict` and the diagnoses that need this Alertmanager, without the
-# timed tests: scripts/test.sh runs those later, when its builds have ended.
+# timed tests: those need an idle machine, and `scripts/test.sh --part newer-timed` runs them.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"

@@ -8,9 +8,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/owner.sh"
 shopt -s inherit_errexit
 
-readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/publish.sh [--install | --build]
-  --install  only installs the programs
-  --build    also builds the binary for the other architecture'
+readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/publish.sh [--build]
+  --build  only installs the programs, and builds the binary for the other architecture'
 # An address of the namespace. Clients make exceptions from TLS for localhost.
 readonly HOST=192.0.2.1
 readonly REGISTRY=$HOST:5000/monitoring KEY=publisher@example.org
@@ -31,7 +30,6 @@ main() {
   other=aarch64
   [[ $ARCH != aarch64 ]] || other=x86_64
   case "$# ${1-}" in
-    '1 --install') install_programs ;;
     '1 --build') install_programs && build ;;
     '1 --in-namespaces') run_steps ;;
     '0 ')

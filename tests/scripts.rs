@@ -153,3 +153,37 @@ fn job_with_the_signing_key_pins_its_actions_by_commit() {
         assert!(commit.len() == 40 && commit.bytes().all(|it| it.is_ascii_hexdigit()), "{action}");
     }
 }
+
+/// Runs `scripts/test.sh` with parts that only record their names, and with one lane at a time.
+/// Returns those names.
+fn parts(arguments: &str) -> Vec<String> {
+    let (code, said) = run(&format!(
+        r#"mkdir -p scripts/lib; cp "$0"/scripts/lib/*.sh scripts/lib
+        sed '$d' "$0/scripts/test.sh" >scripts/test.sh
+        echo 'check_prerequisites() {{
+            programs() {{ :; }}; use_idle_cpu_only() {{ :; }}; together() {{ local it; for it; do ("$it"); done; }}
+            run_part() {{ declare -F "part_${{1//-/_}}" && echo "$1" >>ran; }}
+        }}; main "$@"' >>scripts/test.sh
+        bash scripts/test.sh {arguments} >log || {{ cat log; exit 1; }}
+        cat ran"#
+    ));
+    assert_eq!(code, Some(0), "{said}");
+    said.split(' ').map(str::to_owned).collect()
+}
+
+#[test]
+fn all_counts_notifications_early_and_leaves_five_parts_to_their_names() {
+    let all = parts("--all");
+    assert!(all.join(" ").contains(" timed migrations notifications "), "{all:?}");
+    let mut omitted = parts("--part $(bash scripts/test.sh --list | cut -d ' ' -f 1)");
+    omitted.retain(|part| !all.contains(part));
+    assert_eq!(omitted, ["newer-timed", "fuzz-build", "fuzz", "publishing-build", "publishing"]);
+}
+
+#[test]
+fn weekly_workflow_runs_the_long_tests() {
+    let page = include_str!("../.github/RELEASING.md").split("## The long tests").nth(1).unwrap();
+    let commands = values(page.split("```").nth(1).unwrap(), "scripts/");
+    assert!(commands.contains(&"test.sh --part publishing"), "{commands:?}");
+    assert_eq!(values(include_str!("../.github/workflows/weekly.yml"), "- scripts/"), commands);
+}

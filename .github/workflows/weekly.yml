@@ -25,6 +25,7 @@ jobs:
           - scripts/test.sh --part more-programs && scripts/unstable.sh
           - scripts/mistakes.sh 1-50
           - scripts/fuzz.sh
+          - scripts/test.sh --part publishing
           - scripts/release.sh --verify
           - scripts/demo.sh
     runs-on: ubuntu-24.04

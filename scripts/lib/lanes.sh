@@ -2,8 +2,8 @@
 # It knows no check. test.sh defines $USAGE, the table $PARTS, each part_NAME, `run_stages` and `omitted`.
 # shellcheck shell=bash
 
-# Each level includes those before it.
-declare -grA RANK=([quick]=0 [default]=1 [gate]=2 [all]=3)
+# Each level includes those before it. No option selects the level extra: only --part runs its parts.
+declare -grA RANK=([quick]=0 [default]=1 [gate]=2 [all]=3 [extra]=4)
 readonly LOGS=target/test-logs
 
 # The table of parts, and the parts of --part.
@@ -79,7 +79,11 @@ includes() {
 
 # command_for LEVEL
 command_for() {
-  if [[ $1 == default ]]; then echo scripts/test.sh; else echo "scripts/test.sh --$1"; fi
+  case $1 in
+    default) echo scripts/test.sh ;;
+    extra) echo 'scripts/test.sh --part' ;;
+    *) echo "scripts/test.sh --$1" ;;
+  esac
 }
 
 run_chosen() {
