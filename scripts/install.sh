@@ -98,11 +98,11 @@ collect_files() {
 }
 
 # collect_pages DIRECTORY: copies each folder of config/ that has a guide there, with the pages and examples below it, and
-# adapts the links of all pages to that layout.
+# the Markdown of the manual pages. It adapts the links of all pages to that layout.
 collect_pages() {
   local file up topics=(config/*/README.md)
   # Only these types of files: a user may have put a package or a key next to an example. FILES has systemd's units.
-  find -L "${topics[@]%/*}" -name molecule -prune -o -path 'config/systemd/*' ! -name README.md -o -type f \
+  find -L "${topics[@]%/*}" config/man -name molecule -prune -o -path 'config/systemd/*' ! -name README.md -o -type f \
     -regextype posix-extended -regex '.*\.(md|ya?ml|json|j2|tpl|txt|sh|py|pod|container|service)' -print |
     while read -r file; do
       install -D -m 644 "$file" "$1/${file#config/}"
@@ -110,12 +110,11 @@ collect_pages() {
   # The README takes the place of config/README.md, so it gets that page's glossary.
   sed -i 's#](config/README.md\#glossary)#](\#glossary)#' "$1/README.md"
   { echo && sed -n '/^## Glossary/,$p' config/README.md; } >>"$1/README.md"
-  # config/ is not part of the installed paths, and its index, the manual's sources, the tests, the code and the licence
-  # are not installed.
+  # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
   find "$1" -name '*.md' -printf '%P\n' | while read -r file; do
     # One ../ for each folder of the page's path.
     up=${file//[^\/]/} up=${up//\//../}
-    sed -i -E 's#\[([^]]*)\]\((\.\./)*((config/README|config/man/|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
+    sed -i -E 's#\[([^]]*)\]\((\.\./)*((config/README|tests/|src/|\.github/|LICENSE)[^)]*)\)#\1 (\3 in the source tree)#g
       s#\]\(config/#](#g'"; s#\]\(${up//./\\.}\.\./README#](${up}README#g" "$1/$file"
   done
   # The names of code blocks and table rows are for the tests, and a pager would show them.

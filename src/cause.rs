@@ -735,10 +735,10 @@ mod tests {
 
     #[test]
     fn manual_has_exactly_the_sections_of_the_table() {
-        let manual = include_str!("../config/man/hushwire.8");
-        let (_, diagnosis) = manual.split_once("\n.SH DIAGNOSIS\n").unwrap();
-        let (diagnosis, _) = diagnosis.split_once("\n.SH ").unwrap();
-        let paragraphs = diagnosis.split(".TP\n.B ").skip(1).filter_map(|it| it.lines().next());
+        let manual = include_str!("../config/man/hushwire.8.md");
+        let (_, diagnosis) = manual.split_once("\n## DIAGNOSIS\n").unwrap();
+        let (diagnosis, _) = diagnosis.split_once("\n## ").unwrap();
+        let paragraphs = diagnosis.lines().filter_map(|line| line.strip_prefix("### "));
         let sections: BTreeSet<_> = Cause::ALL.iter().map(|it| it.section()).collect();
         assert_eq!(paragraphs.collect::<BTreeSet<_>>(), sections);
     }

@@ -44,7 +44,8 @@ fn visible() -> Command {
     Command::new("hushwire").version("0").args(all.get_arguments()).subcommands(shown.cloned())
 }
 
+/// Returns true if generated files should be rewritten.
 #[expect(clippy::disallowed_methods, reason = "a developer sets this variable")]
-fn updates_wanted() -> bool {
+pub(crate) fn updates_wanted() -> bool {
     std::env::var("UPDATE_GOLDEN").is_ok_and(|value| value == "1")
 }

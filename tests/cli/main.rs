@@ -4,3 +4,4 @@ mod commands;
 mod completions;
 mod config_errors;
 mod init_site;
+mod manual;

@@ -7,6 +7,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::guides::{ROOT, guides};
+use crate::readme::manual_pages;
 
 /// A directory to install into.
 struct Tree(TempDir);
@@ -76,14 +77,16 @@ fn every_page_is_installed_with_working_links() {
     let installed = tree.path().join("usr/share/doc/hushwire");
     let config = Path::new(ROOT).join("config");
     // The index of config/ is not installed, and the project's README takes its place.
-    for guide in guides().iter().filter_map(|path| path.strip_prefix(&config).ok()) {
-        let folder = installed.join(guide.parent().unwrap());
-        let page = fs::read_to_string(folder.join("README.md"))
-            .unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let sources = [guides(), manual_pages().into()].concat();
+    for source in sources.iter().filter_map(|path| path.strip_prefix(&config).ok()) {
+        let path = installed.join(source);
+        let page =
+            fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for link in page.split("](").skip(1).filter(|link| !link.starts_with("https://")) {
             let file = link.split([')', '#']).next().unwrap();
-            assert!(folder.join(file).exists(), "{}: broken link to {file}", folder.display());
-            assert_ne!(file, "README.md", "{}: the page links to itself", folder.display());
+            let target = path.parent().unwrap().join(file);
+            assert!(target.exists(), "{}: broken link to {file}", path.display());
+            assert_ne!(target, path, "the page links to itself");
         }
     }
     // The guides link to the index for its glossary.

@@ -6,5 +6,7 @@ mod deployment;
 mod guides;
 mod installer;
 mod manual;
+#[path = "../support/manual.rs"]
+mod manual_pages;
 mod readme;
 mod shell;

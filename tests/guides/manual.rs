@@ -1,7 +1,8 @@
 //! Checks that the manual pages list the commands, options, keys and environment variables of the
 //! program.
 //!
-//! scripts/test.sh checks the format of the pages (mandoc, man) and the units (systemd-analyze).
+//! These tests read the Markdown. tests/cli/manual.rs generates the roff from it, and
+//! scripts/test.sh checks the format of that (mandoc, man).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,23 +15,20 @@ use hushwire::tunnel::DropReason;
 use tempfile::TempDir;
 
 use crate::guides::{ROOT, files_below};
-
-const PROGRAM: &str = include_str!("../../config/man/hushwire.8");
-const CONFIGURATION: &str = include_str!("../../config/man/hushwire.toml.5");
+use crate::manual_pages::{CONFIGURATION, PROGRAM, section, settings, subsections};
 
 #[test]
 fn configuration_manual_lists_exactly_the_keys_of_the_loader() {
     let sections = keys("x = 1\n", "unknown key at the top level");
-    let headings: BTreeSet<_> =
-        CONFIGURATION.lines().filter_map(|line| line.strip_prefix(".SS ")).collect();
+    let headings = subsections(CONFIGURATION);
     assert_eq!(headings.len(), sections.len(), "{headings:?} are not the sections {sections:?}");
     for heading in headings {
         let name = heading.trim_matches(['[', ']']);
-        assert!(sections.contains(name), "config/man/hushwire.toml.5 has a section {heading}");
+        assert!(sections.contains(name), "config/man/hushwire.toml.5.md has a section {heading}");
         let known = keys(&format!("{heading}\nx = 1\n"), &format!("unknown key in {heading}"));
-        let text = CONFIGURATION.split_once(&format!(".SS {heading}\n")).unwrap().1;
-        let text = text.split("\n.SS ").next().unwrap().split("\n.SH ").next().unwrap();
-        assert_eq!(tagged(text), known, "config/man/hushwire.toml.5, {heading}");
+        let listed = settings().into_iter().filter(|(section, _)| *section == heading);
+        let listed: BTreeSet<_> = listed.map(|(_, key)| key.to_owned()).collect();
+        assert_eq!(listed, known, "config/man/hushwire.toml.5.md, {heading}");
     }
 }
 
@@ -48,42 +46,35 @@ fn keys(text: &str, error: &str) -> BTreeSet<String> {
     known.lines().next().unwrap().split(", ").map(str::to_owned).collect()
 }
 
-/// Returns the bold text behind each `.TP`.
-fn tagged(text: &str) -> BTreeSet<String> {
-    let tags = text.split(".TP\n").skip(1).map(|item| item.lines().next().unwrap());
-    tags.filter_map(|tag| tag.strip_prefix(".B ")).map(|tag| tag.replace("\\-", "-")).collect()
+/// Returns the code spans before the colon of each list item.
+fn terms(text: &str) -> BTreeSet<&str> {
+    let items = text.split("\n- `").skip(1).filter_map(|item| item.split_once("`:"));
+    items.flat_map(|(terms, _)| terms.split('`').step_by(2)).collect()
 }
 
 #[test]
 fn program_manual_is_complete() {
-    let section = |name: &str| {
-        let text = PROGRAM.split_once(&format!("\n.SH {name}\n")).unwrap().1;
-        text.split("\n.SH ").next().unwrap()
-    };
     let command = Arguments::command();
     let shown: Vec<_> =
         command.get_subcommands().filter(|command| !command.is_hide_set()).collect();
-    let known = shown.iter().map(|command| command.get_name().to_owned()).collect();
-    assert_eq!(tagged(section("COMMANDS")), known);
-    let reasons = DropReason::ALL.iter().map(|reason| reason.label().to_owned()).collect();
-    assert_eq!(tagged(section("DROPPED PACKETS")), reasons);
+    let names = shown.iter().map(|command| command.get_name()).chain(["INTERFACE"]);
+    let known: Vec<_> = names.map(|name| format!("hushwire {name}")).collect();
+    let known = known.iter().map(String::as_str).collect();
+    assert_eq!(subsections(section(PROGRAM, "COMMANDS")), known);
+    let reasons = DropReason::ALL.iter().map(|reason| reason.label()).collect();
+    assert_eq!(terms(section(PROGRAM, "DROPPED PACKETS")), reasons);
     for command in shown.into_iter().chain([&command]) {
         for option in command.get_arguments().filter_map(|argument| argument.get_long()) {
-            let shown = format!("\\-\\-{}", option.replace('-', "\\-"));
-            assert!(PROGRAM.contains(&shown), "{}: --{option} is missing", command.get_name());
+            let flag = format!("--{option}");
+            assert!(PROGRAM.contains(&flag), "{}: {flag} is missing", command.get_name());
         }
-    }
-    let version = format!("\"hushwire {}\"", env!("CARGO_PKG_VERSION"));
-    for page in [PROGRAM, CONFIGURATION] {
-        let title = page.lines().find(|line| line.starts_with(".TH ")).unwrap();
-        assert!(title.contains(&version), "{title}");
     }
 
     let names = environment_variables();
     assert!(["LOG_LEVEL", "MAINPID"].iter().all(|name| names.contains(*name)), "{names:?}");
-    let words: Vec<_> = section("ENVIRONMENT").split_whitespace().collect();
+    let listed = terms(section(PROGRAM, "ENVIRONMENT"));
     for name in names {
-        assert!(words.contains(&&*name), "${name} is not in config/man/hushwire.8");
+        assert!(listed.contains(&*name), "${name} is not in config/man/hushwire.8.md");
     }
 }
 

@@ -16,6 +16,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use tempfile::TempDir;
 
 use crate::guides::{self, ROOT, files_below};
+use crate::manual_pages::section;
 use crate::shell;
 
 const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
@@ -201,8 +202,7 @@ fn linked_files_and_sections_exist() {
             let file = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
             assert!(file.exists(), "{}: broken link to {link}", path.display());
             if !anchor.is_empty() {
-                let titles = headings(&fs::read_to_string(file).unwrap());
-                let exists = titles.iter().any(|title| anchor_of(title) == anchor);
+                let exists = anchors(&fs::read_to_string(file).unwrap()).contains(anchor);
                 assert!(exists, "{}: no section {link}", path.display());
             }
         }
@@ -213,11 +213,17 @@ fn linked_files_and_sections_exist() {
     }
 }
 
-/// Returns the path and text of each guide, and of the pages about the tests.
+/// Returns the path and text of each guide and manual page, and of the pages about the tests.
 fn pages() -> Vec<(PathBuf, String)> {
     let tests = files_below(&Path::new(ROOT).join("tests"));
     let paths = guides::guides().into_iter().chain(tests).filter(|it| it.ends_with("README.md"));
+    let paths = paths.chain(manual_pages());
     paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+}
+
+/// Returns the paths of the manual pages in Markdown.
+pub(crate) fn manual_pages() -> [PathBuf; 2] {
+    ["hushwire.8.md", "hushwire.toml.5.md"].map(|it| Path::new(ROOT).join("config/man").join(it))
 }
 
 /// Returns the words that name a code block.
@@ -284,16 +290,19 @@ fn contents(page: &str, is_wanted: impl Fn(&Tag) -> bool) -> Vec<String> {
     found
 }
 
-/// Returns the anchor that GitHub gives to a heading.
-fn anchor_of(title: &str) -> String {
-    let slug = title.to_lowercase().replace(' ', "-");
-    slug.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
-}
-
-/// Returns the text below a heading of the second level.
-fn section<'a>(page: &'a str, title: &str) -> &'a str {
-    let (_, rest) = page.split_once(&format!("\n## {title}\n")).unwrap();
-    rest.split("\n## ").next().unwrap()
+/// Returns the anchors that GitHub gives to a page's headings. It numbers those that repeat.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    for title in headings(page) {
+        let mut slug = title.to_lowercase().replace(' ', "-");
+        slug.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        let (mut anchor, mut number) = (slug.clone(), 0);
+        while !anchors.insert(anchor) {
+            number += 1;
+            anchor = format!("{slug}-{number}");
+        }
+    }
+    anchors
 }
 
 /// Returns the commands of a console block: what follows a prompt such as `machine1# ` or `$ `.

@@ -35,11 +35,10 @@ use support::lab::{Family, Lab};
 use support::machine::Machine;
 use support::process::need;
 use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use support::{seconds, wait_for};
+use support::{manual, seconds, wait_for};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises");
 const LINES: &str = include_str!("lines.txt");
-const MANUAL: &str = include_str!("../../config/man/hushwire.toml.5");
 const UPGRADING: &str = include_str!("../../config/upgrading/README.md");
 const COMMANDS: &str = include_str!("commands.txt");
 
@@ -119,20 +118,15 @@ fn file_with(section: &str, line: &str, identities: &[Identity]) -> String {
 #[test]
 fn compatibility_table_names_the_versions_that_reject_a_key() {
     let (_, table) = UPGRADING.split_once("\n## Compatibility\n").expect("the section");
-    for section in MANUAL.split("\n.SS ").skip(1) {
-        let (name, text) = section.split_once('\n').expect("a heading, then text");
-        let text = text.split("\n.SH ").next().unwrap_or_default();
-        for item in text.split(".TP\n.B ").skip(1) {
-            let key = item.lines().next().unwrap_or_default();
-            let is_known = |&(section, version, line): &(&str, &str, &str)| {
-                section == name && version == "0.1" && line.starts_with(&format!("{key} = "))
-            };
-            let is_in_all = entries(LINES).iter().any(is_known);
-            let has_row = table
-                .lines()
-                .any(|row| row.contains(&format!("`{name}`")) && row.contains(&format!("`{key}`")));
-            assert!(is_in_all || has_row, "which versions reject {name} {key}?");
-        }
+    for (name, key) in manual::settings() {
+        let is_known = |&(section, version, line): &(&str, &str, &str)| {
+            section == name && version == "0.1" && line.starts_with(&format!("{key} = "))
+        };
+        let is_in_all = entries(LINES).iter().any(is_known);
+        let has_row = table
+            .lines()
+            .any(|row| row.contains(&format!("`{name}`")) && row.contains(&format!("`{key}`")));
+        assert!(is_in_all || has_row, "which versions reject {name} {key}?");
     }
 }
 

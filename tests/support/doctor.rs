@@ -5,11 +5,10 @@ use std::process::Output;
 use super::alertmanager::{Alertmanager, NEXT_STATE_EXCHANGE};
 use super::lab::Lab;
 use super::machine::Machine;
+use super::manual::{PROGRAM, section, subsections};
 use super::seconds;
 use super::stopwatch::Stopwatch;
 use super::tunnel::{Identity, Tunnel};
-
-const MANUAL: &str = include_str!("../../config/man/hushwire.8");
 
 /// Members of the cluster connect again each second, and not each 10 s.
 pub(crate) const FAST_RECONNECT: [&str; 2] =
@@ -32,7 +31,8 @@ pub(crate) fn failures(output: &Output) -> Vec<String> {
             failures.push(format!("{subject}: not checked"));
         } else if let Some(cause) = line.strip_prefix("      see hushwire(8), ") {
             let cause = cause.trim_matches('"');
-            assert!(MANUAL.contains(&format!("\n.TP\n.B {cause}\n")), "no paragraph for {cause}");
+            let paragraphs = subsections(section(PROGRAM, "DIAGNOSIS"));
+            assert!(paragraphs.contains(cause), "no paragraph for {cause}");
             failures.extend(is_failure.then(|| format!("{subject}: {cause}")));
         } else if !line.starts_with("    ") {
             is_failure = line.starts_with("  ✗ ");

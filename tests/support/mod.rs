@@ -15,7 +15,7 @@
 //! - [`forwarder`]: loses, delays, duplicates and records the datagrams between two tunnels
 //! - [`capture`]: captures packets; [`checksums`] checks them, [`message`] names WireGuard messages
 //! - [`frames`]: sends any Ethernet frame, and records the packets that a machine accepts
-//! - [`guides`]: the code blocks of the guides, by name
+//! - [`guides`]: the code blocks of the guides, by name; [`manual`]: the manual pages
 //! - [`randomness`]: counts the random bits of a secret
 //!
 //! Nothing here has a global name. When the test process ends or is killed, the pipe to each holder
@@ -35,6 +35,7 @@ pub(crate) mod iperf3;
 pub(crate) mod lab;
 pub(crate) mod machine;
 pub(crate) mod manager;
+pub(crate) mod manual;
 pub(crate) mod message;
 pub(crate) mod older;
 pub(crate) mod pings;

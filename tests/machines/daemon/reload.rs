@@ -18,7 +18,7 @@ use crate::support::lab::{Family, Lab, overlay};
 use crate::support::machine::Machine;
 use crate::support::manager::Manager;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
-use crate::support::{millis, random_bytes, seconds, wait_for};
+use crate::support::{manual, millis, random_bytes, seconds, wait_for};
 
 /// Runs `hushwire reload`; returns the exit code and both outputs.
 fn reload(machine: &Machine, config: &Path) -> (i32, String, String) {
@@ -65,7 +65,7 @@ const SETTINGS: [(&str, &str, &str); 23] = [
 #[test]
 fn reload_changes_every_setting() {
     let changed = SETTINGS.map(|(section, line, _)| (section, key_of(line)));
-    assert_eq!(BTreeSet::from(changed), documented_settings());
+    assert_eq!(BTreeSet::from(changed), manual::settings());
 
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let [other, preshared] = [(); 2].map(|()| PrivateKey::from_random(random_bytes()));
@@ -122,18 +122,6 @@ fn files_around(section: &str, line: &str, identities: &[Identity]) -> [String; 
         ("[filter]", _) => with_line(GOSSIP_ONLY),
         _ => with_line(section),
     }
-}
-
-/// Returns section and key of each setting in the manual. tests/guides/manual.rs checks that the
-/// loader has no others.
-fn documented_settings() -> BTreeSet<(&'static str, &'static str)> {
-    let manual = include_str!("../../../config/man/hushwire.toml.5");
-    let settings = manual.split("\n.SS ").skip(1).flat_map(|text| {
-        let (section, text) = text.split_once('\n').expect("a heading, then text");
-        let items = text.split("\n.SH ").next().unwrap_or_default().split(".TP\n.B ").skip(1);
-        items.filter_map(move |item| Some((section, item.lines().next()?)))
-    });
-    settings.collect()
 }
 
 #[test]

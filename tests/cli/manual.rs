@@ -1,0 +1,93 @@
+//! Compares the roff in `config/man/` with the Markdown that it is generated from.
+//!
+//! The generator is a dependency of this test only, so a build needs no program for it. After a
+//! change of a page or of the version, run `UPDATE_GOLDEN=1 cargo test --test cli manual` and
+//! review `git diff`.
+
+use std::fs;
+use std::path::Path;
+
+use pulldown_cmark::{Event, Parser, Tag};
+
+use crate::completions::updates_wanted;
+
+/// The date in the footer of both pages. Set it for each release.
+const DATE: &str = "2027-01-03";
+
+/// The name, section and volume title of each page.
+const PAGES: [(&str, u8, &str); 2] =
+    [("hushwire", 8, "System Administration"), ("hushwire.toml", 5, "File Formats")];
+
+#[test]
+fn manual_pages_match_their_markdown() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/man");
+    for (name, section, volume) in PAGES {
+        let source = format!("{name}.{section}.md");
+        let markdown = fs::read_to_string(directory.join(&source)).unwrap();
+        let title = format!("# {name}({section})\n");
+        let body = markdown.strip_prefix(&title).expect("a page begins with its name");
+        let roff = mandown::convert(&without_links(body), name, section);
+
+        let (name_in_title, version) = (name.to_uppercase(), env!("CARGO_PKG_VERSION"));
+        // `.nh` keeps flags and paths unhyphenated, and `.ss` puts one space after each sentence.
+        let made = format!(
+            ".\\\" Generated from {source} by tests/cli/manual.rs. Do not edit.\n\
+             .TH {name_in_title} {section} {DATE} \"hushwire {version}\" \"{volume}\"\n\
+             .nh\n.ad l\n.ss 12 0\n{}",
+            tidy(&roff)
+        );
+
+        let path = directory.join(format!("{name}.{section}"));
+        if updates_wanted() {
+            fs::write(&path, &made).unwrap();
+        }
+        assert!(
+            fs::read_to_string(&path).unwrap_or_default() == made,
+            "{} does not match {source}; run UPDATE_GOLDEN=1 cargo test --test cli manual",
+            path.display()
+        );
+    }
+}
+
+/// Replaces each link with its text. mandown would add a footnote that `man` cannot follow.
+fn without_links(markdown: &str) -> String {
+    let mut plain = markdown.to_owned();
+    for (event, range) in Parser::new(markdown).into_offset_iter() {
+        if let Event::Start(Tag::Link { .. }) = event {
+            let link = &markdown[range];
+            let (text, _) = link[1..].rsplit_once("](").expect("only inline links are supported");
+            plain = plain.replace(link, text);
+        }
+    }
+    plain
+}
+
+/// Adapts mandown's output to the conventions of manual pages, and to `mandoc -T lint`.
+fn tidy(roff: &str) -> String {
+    // mandown keeps the backticks of a code span. Instead, a path is italic, and other code bold.
+    let roff = roff.replace("`\\f[CR]/", "\\fI/").replace("`\\f[CR]", "\\fB");
+    let roff = roff.replace("\\fP`", "\\fP");
+
+    let mut lines = Vec::new();
+    let (mut paragraph, mut follows_heading) = (".PP", false);
+    for line in roff.lines().filter(|line| !line.is_empty() && !line.starts_with(".TH ")) {
+        let (request, title) = line.split_once(' ').unwrap_or((line, ""));
+        let title = title.replace('-', "\\-");
+        match request {
+            ".SH" | ".SS" => {
+                lines.push(format!("{request} {title}"));
+                paragraph = ".PP";
+            }
+            // roff has two levels of headings, so the third becomes a tag with indented paragraphs.
+            ".SB" => {
+                lines.push(format!(".TP\n.B {title}"));
+                paragraph = ".IP";
+            }
+            ".PP" if follows_heading => {}
+            ".PP" => lines.push(paragraph.to_owned()),
+            _ => lines.push(line.to_owned()),
+        }
+        follows_heading = [".SH", ".SS", ".SB"].contains(&request);
+    }
+    lines.join("\n") + "\n"
+}
