@@ -4,42 +4,36 @@
 //! not. Don't merge them. The last three are listed here, but live beside what they need.
 //!
 //! ```text
-//! finder             sees                              called by          why
+//! finder             sees                                        why
 //!
-//! processes          each Alertmanager in this         attach docker:,    it needs no
-//!                    network namespace or in its       check --member,    configuration, and
-//!                    containers, also a renamed one    doctor, other      judges nothing
-//!                                                      finders
+//! processes          each Alertmanager in this network           it needs no configuration, and
+//!                    namespace or in its containers, also a      judges nothing
+//!                    renamed one
 //!
-//! candidates         those of processes that may have  live_cluster.rs    strict would split a
-//!                    to move, guesses last; none if                       live cluster that we
-//!                    one is on the overlay                                miss, so a guess counts
+//! candidates         those of processes that may have to move,   strict would split a live cluster
+//!                    guesses last; none if one is on the         that we miss, so a guess counts
+//!                    overlay
 //!
-//! member             the one on the overlay, or else   doctor             a report about a
-//!                    the only candidate, unless that                      neighbour would mislead
-//!                    is a guess
+//! member             the one on the overlay, or else the only    a report about a neighbour would
+//!                    candidate, unless that is a guess           mislead
 //!
-//! possible_members   those of alertmanagers in this    doctor,            advice about a unit must
-//!                    namespace; with a unit attached,  may_be_member      not be about another
-//!                    no container that lacks the                          team's container
-//!                    launcher
+//! possible_members   those of alertmanagers in this namespace;   advice about a unit must not be
+//!                    with a unit attached, no container that     about another team's container
+//!                    lacks the launcher
 //!
-//! may_be_member      whether a socket's owner is the   doctor             the member must not be
-//!                    member, a proxy for it, or                           blamed for holding its
-//!                    another program that gossips                         own port
+//! may_be_member      whether a socket's owner is the member, a   the member must not be blamed for
+//!                    proxy for it, or another program that       holding its own port
+//!                    gossips
 //!
-//! only_alertmanager  the only one of processes;        check --member,    automation acts on the
-//! (standing.rs)      several are an error              without a name     answer, so it cannot be
-//!                                                                         a guess
+//! only_alertmanager  the only one of processes; several are an   automation acts on the answer, so
+//! (standing.rs)      error                                       it cannot be a guess
 //!
-//! Observed::at       the owner of the gossip socket    wait, attach,      a sidecar sees no
-//! (observed.rs)      at an address, or only the        doctor,            process, but it does see
-//!                    socket if that process is hidden  live_cluster.rs    the socket
+//! Observed::at       the owner of the gossip socket at an        a sidecar sees no process, but it
+//! (observed.rs)      address, or only the socket if that         does see the socket
+//!                    process is hidden
 //!
-//! alertmanagers      each process with Alertmanager's  the lists of       a list of suggestions
-//! (discover.rs)      name or the launcher's mark, in   units and          should omit nothing
-//!                    any namespace                     containers,
-//!                                                      doctor
+//! alertmanagers      each process with Alertmanager's name or    a list of suggestions should omit
+//! (discover.rs)      the launcher's mark, in any namespace       nothing
 //! ```
 //!
 //! Where the operator has named a unit or a container, `Service` and `AlertmanagerContainer` look
