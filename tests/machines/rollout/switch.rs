@@ -8,7 +8,7 @@ use crate::rollout::old_cluster::{
 };
 use crate::support::alertmanager::{Alertmanager, SIGNATURE, members};
 use crate::support::capture::Capture;
-use crate::support::doctor::failures;
+use crate::support::doctor::{assert_says, failures};
 use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, PORT, Tunnel, shared_file};
 use crate::support::{Scratch, random_text, seconds, wait_for};
@@ -53,10 +53,11 @@ fn member_that_keeps_its_tls_flag_notifies_alone_and_the_checks_show_it() {
         let mut first = overlay.member(0, &tls);
         alerts.fire();
         let mut second = overlay.member(1, &tls);
-        overlay.assert_apart(&first, &second);
+        overlay.assert_apart([&first, &second], "Missing member", "both gossip over TLS");
         first.restart_through(&overlay.tunnels[0].launcher(&[]), &[]);
         second.restart_through(&overlay.tunnels[1].launcher(&[]), &tls);
-        overlay.assert_apart(&first, &second);
+        let words = "only the Alertmanager of this machine gossips over TLS";
+        overlay.assert_apart([&first, &second], "Missing member", words);
         second.restart_through(&overlay.tunnels[1].launcher(&[]), &[]);
         second.wait_for_members(&members(2, Family::V4), seconds(60));
     });
@@ -76,7 +77,7 @@ fn member_notifies_alone_until_a_proxy_releases_the_gossip_port() {
         let first = overlay.member(0, &[]);
         alerts.fire();
         let second = overlay.member(1, &[]);
-        overlay.assert_apart(&first, &second);
+        overlay.assert_apart([&first, &second], "Gossip port", "✗ socat (PID");
         drop(proxy);
         first.wait_for_members(&members(2, Family::V4), seconds(60));
     });
@@ -208,16 +209,20 @@ impl<'lab> Overlay<'lab> {
         Alertmanager::start_through(tunnel.machine(), &tunnel.launcher(&[]), CONFIGURATION, flags)
     }
 
-    /// Asserts that both members notify, and that the member count and `doctor` show it.
+    /// Asserts that both members notify, and that the member count shows it. `doctor` on the
+    /// second machine must report only this cause, with these words.
     #[track_caller]
-    fn assert_apart(&self, first: &Alertmanager<'_>, second: &Alertmanager<'_>) {
-        for member in [first, second] {
+    fn assert_apart(&self, members: [&Alertmanager<'_>; 2], cause: &str, words: &str) {
+        for member in members {
             wait_for("a notification", seconds(60), || {
                 (member.metric("alertmanager_notifications_total") > 0.0).then_some(())
             });
             // With its gossip port closed, a member lacks the metric.
             assert!(member.try_metric(MEMBERS).is_none_or(|count| count < 2.0));
         }
-        assert_ne!(failures(&self.tunnels[1].hushwire("doctor", &[])), [""; 0]);
+        let output = self.tunnels[1].hushwire("doctor", &[]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(failures(&output), [format!("Alertmanager: {cause}")], "{text}");
+        assert_says(&text, words);
     }
 }
