@@ -169,6 +169,7 @@ run_migration() {
   with_live_members start_forgetful_project
   prepare_pod_machines
   on_each deploy_stage first
+  on_each type_pod_block block:run-tunnels
   sed -i s/=listen/=advertise/ "$work"/machine?/change.yml
   on_each rolling_deploy first
   sed -i s/=advertise/=listen/ "$work"/machine?/change.yml
