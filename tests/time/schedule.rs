@@ -134,11 +134,11 @@ fn handshake_ends_90_s_after_the_last_packet() {
     assert_eq!(net.wire.a.device.next_timeout(), None, "an idle device needs no timer");
 }
 
-/// Counts the sessions that boringtun has deleted, by its log.
+/// Counts the sessions that have expired in boringtun, by its log.
 #[derive(Clone, Default)]
-struct Wiped(Arc<AtomicU64>);
+struct ExpiredSessions(Arc<AtomicU64>);
 
-impl tracing::Subscriber for Wiped {
+impl tracing::Subscriber for ExpiredSessions {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.target().starts_with("boringtun")
     }
@@ -149,8 +149,8 @@ impl tracing::Subscriber for Wiped {
         {
             let mut text = Text(String::new());
             event.record(&mut text);
-            let expired = text.0.contains("SESSION_EXPIRED");
-            self.0.fetch_add(expired.into(), Ordering::Relaxed);
+            let has_expired = text.0.contains("SESSION_EXPIRED");
+            self.0.fetch_add(has_expired.into(), Ordering::Relaxed);
         }
     }
 
@@ -172,11 +172,11 @@ impl tracing::field::Visit for Text {
 }
 
 #[test]
-fn session_keys_are_deleted_after_180_s_without_traffic() {
+fn idle_sessions_expire_after_180_s_and_leave_no_timer() {
     // If the response is lost, only the responder has a session.
     for (is_answered, sessions) in [(true, 2), (false, 1)] {
-        let wiped = Wiped::default();
-        tracing::subscriber::with_default(wiped.clone(), || {
+        let expired = ExpiredSessions::default();
+        tracing::subscriber::with_default(expired.clone(), || {
             let mut net = Net::unconnected(8, Path::GOOD);
             net.fate = Box::new(move |from_a, _| match from_a || is_answered {
                 true => Delivery::Deliver,
@@ -186,12 +186,12 @@ fn session_keys_are_deleted_after_180_s_without_traffic() {
             net.run(millis(900));
             lose_all(&mut net);
             net.run(seconds(178));
-            assert_eq!(wiped.0.load(Ordering::Relaxed), 0);
+            assert_eq!(expired.0.load(Ordering::Relaxed), 0);
             // Another test may have logged this event for the first time while the subscriber was
             // set, which then misses it.
             tracing::callsite::rebuild_interest_cache();
             net.run(seconds(4));
-            assert_eq!(wiped.0.load(Ordering::Relaxed), sessions, "{}", net.report());
+            assert_eq!(expired.0.load(Ordering::Relaxed), sessions, "{}", net.report());
             net.run(seconds(3600));
             let idle = (net.wire.a.device.next_timeout(), net.wire.b.device.next_timeout());
             assert_eq!(idle, (None, None), "{}", net.report());
