@@ -6,6 +6,8 @@
 //! - From [`RECOVERY`] after a fault until the next one, each new packet arrives without a wait,
 //!   both ends report health, and each end sends at least every [`MAX_PAUSE`]. After the last
 //!   fault, that is checked through two rekeys.
+//! - Within [`RECOVERY`] of a cut, each end that receives nothing reports its peer as down.
+//! - The gossip of an outage arrives after it, within the limits of the resend.
 //!
 //! tests/README.md says how to play new seeds, and how to repeat one.
 
@@ -17,10 +19,12 @@ use std::time::Duration;
 use hushwire::tunnel::Health;
 
 use crate::net::{Net, Path, millis, seconds, seed};
-use crate::wire::{Delivery, kind};
+use crate::wire::{Delivery, gossip, kind};
 
 /// The time after a fault from which the tunnel must work.
 const RECOVERY: Duration = seconds(10);
+/// The shortest outage whose gossip must arrive. The resend can miss a shorter one-way outage.
+const MIN_OUTAGE: Duration = seconds(4);
 /// The silence after which a device tests a peer that seems to send no keepalives.
 const PASSIVE_SILENCE: Duration = seconds(30);
 /// The silence after which the peer takes a path for dead.
@@ -132,6 +136,13 @@ struct Expected {
     number: u64,
 }
 
+/// A cut, or a block of all UDP, that has hit a working tunnel.
+struct Outage {
+    since: Duration,
+    /// The gossip since then: when it was sent, by which end, and its number.
+    gossip: Vec<(Duration, End, u64)>,
+}
+
 /// The description of a broken promise.
 type Broken = String;
 
@@ -155,6 +166,8 @@ struct Simulation {
     /// Until this time, A may overlook a restart of B.
     restart_overlooked_until: Duration,
     expected: VecDeque<Expected>,
+    /// The last outage, until the tunnel works again or another fault follows.
+    outage: Option<Outage>,
     /// The gossip that the earlier processes of A and of B have resent.
     resent_before_restart: [u64; 2],
 }
@@ -183,6 +196,7 @@ impl Simulation {
             may_b_seem_passive: false,
             restart_overlooked_until: Duration::ZERO,
             expected: VecDeque::new(),
+            outage: None,
             resent_before_restart: [0; 2],
             net,
             rng,
@@ -279,6 +293,16 @@ impl Simulation {
             Link::UdpBlocked(_) => self.standby.is_some(),
             _ => false,
         };
+        let has_worked = self.works_from.is_some_and(|from| now >= from);
+        self.outage = match change {
+            Change::Link(Link::Cut(_) | Link::UdpBlocked(_)) if has_worked => {
+                Some(Outage { since: now, gossip: Vec::new() })
+            }
+            Change::Link(Link::Healthy) => {
+                self.outage.take().filter(|outage| now >= outage.since + MIN_OUTAGE)
+            }
+            _ => None,
+        };
         self.works_from = has_lossless_path.then_some(now + self.recovery());
         self.expected.clear();
     }
@@ -340,6 +364,8 @@ impl Simulation {
             });
             result?;
             self.check_arrivals()?;
+            self.check_cut_is_noticed()?;
+            self.check_resend()?;
 
             if let Some(standby) = &mut self.standby {
                 standby.poll(&mut self.net);
@@ -358,9 +384,14 @@ impl Simulation {
 
         let send = if is_gossip { Net::send } else { Net::send_other };
         let number = send(&mut self.net, from.is_a());
+        let delay = millis(self.net.path.delay.1);
         if self.works_from.is_some_and(|from| now >= from) {
-            let deadline = now + millis(self.net.path.delay.1);
-            self.expected.push_back(Expected { deadline, from, is_gossip, number });
+            self.expected.push_back(Expected { deadline: now + delay, from, is_gossip, number });
+        } else if is_gossip && let Some(outage) = &mut self.outage {
+            // A datagram that was already in flight may seem to acknowledge earlier gossip.
+            if now > outage.since + delay {
+                outage.gossip.push((now, from, number));
+            }
         }
     }
 
@@ -371,6 +402,36 @@ impl Simulation {
             let flows = if is_gossip { &net.flows } else { &net.other_flows };
             if !flows[from as usize].has_arrived(number) {
                 return Err(format!("a packet of {from:?} has not arrived by {deadline:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_cut_is_noticed(&self) -> Result<(), Broken> {
+        let (net, Some(outage)) = (&self.net, &self.outage) else { return Ok(()) };
+        if let Link::Cut(direction) = self.link
+            && net.now() >= outage.since + RECOVERY
+        {
+            for (end, station) in ENDS.into_iter().zip([&net.wire.a, &net.wire.b]) {
+                let (_, health) = station.device.health(net.wire.now)[0];
+                if direction.includes(!end.is_a()) && health.down_since.is_none() {
+                    return Err(format!("{end:?} reports its peer as up during a cut"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the gossip of an outage has arrived when the tunnel works again, unless it is
+    /// too old for a resend. No end sends enough to fill its buffer.
+    fn check_resend(&mut self) -> Result<(), Broken> {
+        let now = self.net.now();
+        let is_over =
+            self.works_from.is_some_and(|from| now >= from + millis(self.net.path.delay.1));
+        let Some(outage) = self.outage.take_if(|_| is_over) else { return Ok(()) };
+        for (sent, from, number) in outage.gossip {
+            if now < sent + gossip().resend && !self.net.flows[from as usize].has_arrived(number) {
+                return Err(format!("the gossip that {from:?} sent at {sent:?} was not resent"));
             }
         }
         Ok(())
