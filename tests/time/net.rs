@@ -1,11 +1,13 @@
 //! Two devices joined by a path that delays, loses, duplicates and reorders datagrams, over hours
 //! of virtual time. `now` and boringtun's mock clock advance together from event to event, without
 //! sleeping.
+//!
+//! Each device also has an IPv6 address. A test that lists it as an endpoint gets a second UDP path.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
 use hushwire::tunnel::{DropReason, Gossip};
@@ -37,6 +39,18 @@ pub fn seed(test: &str, own: u64) -> u64 {
     seed
 }
 
+/// Returns the IPv6 address of a station, which changes with its IPv4 address.
+pub fn ipv6_address(station: &Station) -> SocketAddr {
+    let SocketAddr::V4(address) = station.address else { panic!("a station has an IPv4 address") };
+    let prefix = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0).to_bits();
+    (Ipv6Addr::from_bits(prefix | u128::from(address.ip().to_bits())), address.port()).into()
+}
+
+/// Returns the UDP address of a station in the address family of `other`.
+fn address_like(station: &Station, other: SocketAddr) -> SocketAddr {
+    if other.is_ipv6() { ipv6_address(station) } else { station.address }
+}
+
 /// Delays and losses of a path.
 #[derive(Clone, Copy, Debug)]
 pub struct Path {
@@ -61,6 +75,7 @@ impl Path {
 pub struct Line {
     pub at: Duration,
     pub from_a: bool,
+    pub to: SocketAddr,
     pub kind: &'static str,
     pub len: usize,
     /// Times of arrival: none if it was lost, two if it was duplicated.
@@ -69,8 +84,9 @@ pub struct Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { at, to, kind, len, .. } = self;
         let arrow = if self.from_a { "A -> B" } else { "B -> A" };
-        write!(f, "{:>12.6} {arrow} {} {} B ", self.at.as_secs_f64(), self.kind, self.len)?;
+        write!(f, "{:>12.6} {arrow} at {to} {kind} {len} B ", at.as_secs_f64())?;
         match self.arrives.as_slice() {
             [] => write!(f, "lost"),
             times => times.iter().try_for_each(|at| write!(f, "-> {:.6} ", at.as_secs_f64())),
@@ -150,6 +166,8 @@ pub struct Net {
     pub path: Path,
     /// Decides about each datagram before `path` does.
     pub fate: Fate,
+    /// For IPv4 and for IPv6: true while UDP is blocked from A, and from B.
+    pub udp_blocks: [[bool; 2]; 2],
     pub log: VecDeque<Line>,
     /// Number of datagrams by sender (true for A) and kind.
     pub counts: BTreeMap<(bool, &'static str), u64>,
@@ -204,6 +222,7 @@ impl Net {
             rng: fastrand::Rng::with_seed(seed),
             path,
             fate: Box::new(|_, _| Delivery::Deliver),
+            udp_blocks: Default::default(),
             log: VecDeque::new(),
             counts: BTreeMap::new(),
             flows: Default::default(),
@@ -398,7 +417,7 @@ impl Net {
             let Flying { from_a, source, to, datagram, .. } = flying;
             let now = self.wire.now;
             let (from, target) = self.pair(from_a);
-            if to == target.address {
+            if to == address_like(target, to) {
                 target.receive(now, source, &datagram);
             } else if to == target.by_tcp().address {
                 target.receive_from(now, from.by_tcp(), &datagram);
@@ -453,6 +472,7 @@ impl Net {
         let kind = kind(&datagram);
         *self.counts.entry((from_a, kind)).or_default() += 1;
         let copies = match (self.fate)(from_a, &datagram) {
+            _ if self.udp_blocks[usize::from(to.is_ipv6())][usize::from(!from_a)] => 0,
             Delivery::Lose => 0,
             Delivery::Twice => 2,
             Delivery::Deliver if self.rng.f64() < self.path.loss => 0,
@@ -473,14 +493,14 @@ impl Net {
             self.log.pop_front();
         }
         let len = datagram.len();
-        self.log.push_back(Line { at: self.now, from_a, kind, len, arrives });
+        self.log.push_back(Line { at: self.now, from_a, to, kind, len, arrives });
     }
 
     /// Puts a datagram on the path.
     fn launch(&mut self, arrives: Duration, from_a: bool, to: SocketAddr, datagram: Vec<u8>) {
         let (from, target) = self.pair(from_a);
-        let source = from.address;
-        let is_addressed = [target.address, target.by_tcp().address].contains(&to);
+        let source = address_like(from, to);
+        let is_addressed = [address_like(target, to), target.by_tcp().address].contains(&to);
         if is_addressed && matches!(kind(&datagram), "data" | "keepalive") {
             self.last_sent[usize::from(!from_a)] = self.now;
         }

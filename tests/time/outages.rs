@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::net::{Net, Path, millis, seconds, seed};
+use crate::net::{Net, Path, ipv6_address, millis, seconds, seed};
 use crate::wire::{Delivery, kind};
 
 fn cut(net: &mut Net) {
@@ -94,6 +94,32 @@ fn clock_set_ahead_interrupts_traffic_for_a_round_trip() {
             }
         }
     }
+}
+
+#[test]
+fn packets_find_another_endpoint_before_a_handshake_does() {
+    let mut net = Net::gossiping(1, Path::GOOD);
+    net.set_endpoints(true, vec![net.wire.b.address, ipv6_address(&net.wire.b)]);
+    net.send_every(millis(200));
+    net.run(seconds(10));
+    net.udp_blocks[0] = [true; 2];
+    net.run(seconds(10));
+    // The peer is silent after 1.25 s, and gets a handshake after 3 s.
+    for flow in &net.flows {
+        assert!(net.now() - flow.last().unwrap() < seconds(1), "{}", net.report());
+        assert!(flow.silence < seconds(2), "{flow:?}: {}", net.report());
+    }
+}
+
+#[test]
+fn first_handshake_tries_the_next_endpoint_after_250_ms() {
+    let mut net = Net::gossiping(1, Path::GOOD);
+    net.udp_blocks[0] = [true; 2];
+    net.set_endpoints(true, vec![net.wire.b.address, ipv6_address(&net.wire.b)]);
+    let number = net.send_other(true);
+    // The initiation, the response and the packet each take up to 30 ms.
+    net.run(millis(250 + 3 * 30));
+    assert!(net.other_flows[0].has_arrived(number), "{}", net.report());
 }
 
 #[test]
