@@ -151,6 +151,10 @@ fn resend_goes_on_after_its_connection_was_replaced() {
 fn no_resend_is_wasted_on_udp_that_is_blocked_in_one_direction() {
     for dialer in [true, false] {
         let mut net = connected(7);
+        // The report on this connection, that A's datagrams arrive, must end with it.
+        net.open_stream(dialer);
+        net.run(seconds(1));
+        net.close_stream();
         lose(&mut net, true, false);
         net.run(seconds(5));
         (0..500).for_each(|_| _ = net.send(true));
