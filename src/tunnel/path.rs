@@ -11,7 +11,8 @@
 //! A TCP connection is a standby, and each direction fails over to it separately. On that
 //! connection, each end *reports* twice a second whether it receives the other's UDP datagrams.
 //! While the peer reports that our UDP datagrams do not arrive, we send over TCP, and keepalives
-//! keep probing UDP.
+//! keep probing UDP. A report does not say at which endpoint they arrive, so we return to UDP only
+//! after a report about probes that went to the current endpoint alone.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -27,6 +28,9 @@ use crate::net::datagram::{Endpoint, Stream};
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 /// How long UDP must fail before `status` shows it as blocked. This tolerates one lost keepalive.
 const UDP_BLOCKED_AFTER: Duration = Duration::from_secs(2);
+/// How long one of our UDP datagrams can keep the peer's reports positive, with a round trip of up
+/// to a second.
+const REPORT_LAG: Duration = SILENT_AFTER.saturating_add(Duration::from_secs(1));
 
 /// Hold-down of an endpoint after a failover from it. A link that has just failed may fail again.
 const FAILBACK_DELAY: Duration = Duration::from_secs(30);
@@ -106,6 +110,8 @@ pub(super) struct PathSelector {
     loss_score: u32,
     /// The position of the next datagram in [`Self::rotation`]; 0 while `current` works.
     cursor: usize,
+    /// When a datagram last took its destination from the rotation.
+    rotated_at: Option<Instant>,
     /// True if we have tried to reach an endpoint since the last routing error.
     has_attempt_without_error: bool,
     /// Consecutive attempts for which the host had no route.
@@ -144,12 +150,16 @@ impl PathSelector {
     pub(super) fn select(&mut self, now: Instant, purpose: Purpose) -> Option<Endpoint> {
         match (purpose, self.active_connection(now)) {
             (Purpose::UdpProbe, None) => None,
-            (Purpose::UdpProbe, Some(_)) => self.rotate(),
+            // Some probes arrive. Find out whether they do at the endpoint that data would use.
+            (Purpose::UdpProbe, Some(_)) if self.is_udp_confirmed() && self.receives_udp(now) => {
+                self.current
+            }
+            (Purpose::UdpProbe, Some(_)) => self.rotate(now),
             (_, Some(connection)) => Some(connection),
             (Purpose::Data { is_overdue: false }, None) => self.current,
             (Purpose::Data { is_overdue: true }, None) => {
                 self.record_attempt();
-                self.rotate()
+                self.rotate(now)
             }
             // Choose by the attempt number, so that consecutive initiations cover every endpoint.
             // The cursor could skip endpoints, because transport data advances it too.
@@ -157,7 +167,8 @@ impl PathSelector {
         }
     }
 
-    fn rotate(&mut self) -> Option<Endpoint> {
+    fn rotate(&mut self, now: Instant) -> Option<Endpoint> {
+        self.rotated_at = Some(now);
         let position = self.cursor % self.rotation_len();
         self.cursor = position + 1;
         self.nth(position)
@@ -273,7 +284,12 @@ impl PathSelector {
 
     /// Follows the peer to the UDP source of an authenticated message.
     pub(super) fn roam(&mut self, now: Instant, to: Endpoint) {
-        let was_rotating = std::mem::take(&mut self.cursor) > 0;
+        let was_rotating = self.cursor > 0;
+        // While our datagrams do not arrive, the probes must reach every endpoint, however often
+        // the peer is heard.
+        if self.tcp.report != Some(false) {
+            self.cursor = 0;
+        }
         if let Some(before) = self.current.filter(|before| before.address != to.address) {
             if self.pinned_until.is_some_and(|until| now < until) {
                 return;
@@ -292,6 +308,8 @@ impl PathSelector {
         was_silent: bool,
     ) {
         debug!(%from, %to, origin = ?self.origin(to), "endpoint changed");
+        // The rotation has a new order, in which the old position could skip an endpoint each time.
+        self.cursor = 0;
         self.silent_endpoints.retain(|address| ![from, to].contains(address));
         if was_silent && self.is_listed(from) {
             self.silent_endpoints.push(from);
@@ -505,11 +523,15 @@ impl PathSelector {
         (!uses_udp).then_some(connection)
     }
 
-    /// Returns true if our UDP probes go to several endpoints, and no reply shows which one works.
+    /// Returns true if the peer's report may be about probes to another endpoint than `current`.
     ///
-    /// The peer's report then says only that some of the probes arrive.
+    /// Hearing the peer at `current` is no proof, because that path may work in one direction only.
     fn is_endpoint_unknown(&self, now: Instant) -> bool {
-        self.tcp.was_in_use && !self.receives_udp(now) && self.rotation_len() > 1
+        let is_report_ambiguous =
+            || self.rotated_at.is_some_and(|at| self.tcp.udp_confirmed_at < Some(at + REPORT_LAG));
+        self.tcp.was_in_use
+            && (!self.receives_udp(now) || is_report_ambiguous())
+            && self.rotation_len() > 1
     }
 
     fn is_tcp_stalled(&self, now: Instant) -> bool {

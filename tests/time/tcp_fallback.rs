@@ -2,7 +2,7 @@
 
 use hushwire::tunnel::{Health, Tcp, Trouble};
 
-use crate::net::{Net, Path, millis, seconds};
+use crate::net::{Net, Path, ipv6_address, millis, seconds, seed};
 use crate::wire::{Delivery, PORT};
 
 /// The time in which memberlist marks a member as failed.
@@ -125,6 +125,71 @@ fn tcp_stays_in_use_while_no_reply_shows_which_udp_endpoint_works() {
     net.send_every(millis(100));
     net.run(seconds(10));
     assert!(net.by_tcp - by_tcp <= 42, "{} datagrams still take TCP", net.by_tcp - by_tcp);
+}
+
+/// Returns devices with an IPv4 endpoint, an IPv6 endpoint and a standby. Odd seeds have traffic.
+fn dual_stack(seed: u64, delay: u64) -> Net {
+    let mut net = Net::gossiping(seed, Path { delay: (delay, delay * 5 / 4), ..Path::GOOD });
+    for a in [true, false] {
+        let (_, peer) = net.pair(a);
+        let endpoints = vec![peer.address, ipv6_address(peer)];
+        net.set_endpoints(a, endpoints);
+    }
+    net.run(seconds(5));
+    net.open_stream(true);
+    if seed % 2 == 1 {
+        net.send_every(millis(200));
+    }
+    let time = millis(net.rng.u64(10_000..11_000));
+    net.run(time);
+    net
+}
+
+/// Each end is heard only on the path on which it cannot be reached.
+#[test]
+fn crossed_blocks_of_two_udp_paths_lose_no_packet_beside_a_standby() {
+    let first = seed("crossed blocks", 1);
+    for delay in [1, 70, 400] {
+        for seed in first..first + 20 {
+            let mut net = dual_stack(seed, delay);
+            net.udp_blocks[0] = [true, false];
+            let time = millis(net.rng.u64(..8000));
+            net.run(time);
+            net.udp_blocks[1] = [false, true];
+            net.run(seconds(10));
+            for _ in 0..200 {
+                let a = net.rng.bool();
+                net.send_other(a);
+                let pause = millis(net.rng.u64(..1500));
+                net.run(pause);
+            }
+            net.run(seconds(1));
+            for flow in &net.other_flows {
+                assert_eq!(flow.delivered, flow.sent, "{delay} ms, seed {seed}: {}", net.report());
+            }
+        }
+    }
+}
+
+#[test]
+fn block_of_the_first_endpoint_ends_on_the_second_and_not_on_tcp() {
+    let first = seed("first endpoint", 1);
+    for block in [[true, true], [true, false], [false, true]] {
+        for delay in [1, 70, 400] {
+            for seed in first..first + 10 {
+                let mut net = dual_stack(seed, delay);
+                net.udp_blocks[0] = block;
+                net.run(seconds(15));
+                let by_tcp = net.by_tcp;
+                net.run(seconds(10));
+                let what = format!("{block:?}, {delay} ms, seed {seed}: {}", net.report());
+                assert!(net.by_tcp - by_tcp <= 42, "TCP is still in use: {what}");
+                let (a, b, now) = (&net.wire.a, &net.wire.b, net.wire.now);
+                let endpoints = [a.peer(now, b).endpoint, b.peer(now, a).endpoint];
+                assert_eq!(endpoints, [b, a].map(ipv6_address).map(Some), "{what}");
+            }
+        }
+    }
 }
 
 #[test]
