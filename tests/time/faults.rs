@@ -6,6 +6,7 @@
 //! - From [`RECOVERY`] after a fault until the next one, each new packet arrives without a wait,
 //!   both ends report health, and each end sends at least every [`MAX_PAUSE`]. After the last
 //!   fault, that is checked through two rekeys.
+//! - In the end, TCP carries only reports if a UDP path is open in both directions.
 //! - Within [`RECOVERY`] of a cut, each end that receives nothing reports its peer as down.
 //! - The gossip of an outage arrives after it, within the limits of the resend.
 //!
@@ -18,8 +19,8 @@ use std::time::Duration;
 
 use hushwire::tunnel::Health;
 
-use crate::net::{Net, Path, millis, seconds, seed};
-use crate::wire::{Delivery, gossip, kind};
+use crate::net::{Net, Path, ipv6_address, millis, seconds, seed};
+use crate::wire::{Delivery, Station, gossip, kind};
 
 /// The time after a fault from which the tunnel must work.
 const RECOVERY: Duration = seconds(10);
@@ -121,6 +122,8 @@ enum Link {
 enum Change {
     /// The link has this state until the next such change.
     Link(Link),
+    /// UDP is blocked in these directions, by IPv4 and by IPv6, whatever the state of the link.
+    Blocks([Option<Direction>; 2]),
     Restart(End),
     /// A sends from another address and port, and is no longer reachable at its old ones.
     NewSourceAddress,
@@ -154,6 +157,8 @@ struct Simulation {
     story: String,
     /// The configured UDP endpoints of A's peer and of B's peer.
     endpoints: [Vec<SocketAddr>; 2],
+    /// True if the endpoints include IPv6 addresses, which are a second UDP path.
+    has_ipv6: bool,
     link: Link,
     standby: Option<Standby>,
     packet_interval: u64,
@@ -179,15 +184,21 @@ impl Simulation {
         let packet_interval = pick(&mut rng, PACKET_INTERVALS);
         let is_behind_nat = rng.bool();
         let has_standby = rng.bool();
+        let has_ipv6 = rng.bool();
 
         let net = Net::gossiping(rng.u64(..), Path { delay: (delay, delay * 5 / 4), ..Path::GOOD });
-        let endpoint_of_a = if is_behind_nat { vec![] } else { vec![net.wire.a.address] };
+        let endpoints_of = |station: &Station| match has_ipv6 {
+            true => vec![station.address, ipv6_address(station)],
+            false => vec![station.address],
+        };
+        let endpoints_of_a = if is_behind_nat { vec![] } else { endpoints_of(&net.wire.a) };
         Self {
             story: format!(
                 "delay {delay} ms, A behind NAT: {is_behind_nat}, TCP standby: {has_standby}, \
-                 a packet within {packet_interval} ms"
+                 IPv6: {has_ipv6}, a packet within {packet_interval} ms"
             ),
-            endpoints: [vec![net.wire.b.address], endpoint_of_a],
+            endpoints: [endpoints_of(&net.wire.b), endpoints_of_a],
+            has_ipv6,
             link: Link::Healthy,
             standby: has_standby.then_some(Standby::Closed { dial_at: TICK }),
             packet_interval,
@@ -214,6 +225,9 @@ impl Simulation {
         let duration = self.pick_duration();
         self.run(duration)?;
         self.apply(Change::Link(Link::Healthy));
+        if !self.has_open_udp_path() && self.standby.is_none() {
+            self.apply(Change::Blocks([None; 2]));
+        }
 
         self.run(self.recovery())?;
         for _ in 0..2 {
@@ -225,7 +239,26 @@ impl Simulation {
                 return Err("the session was not replaced".to_owned());
             }
         }
-        Ok(())
+        self.check_tcp_is_idle()
+    }
+
+    /// Checks that the TCP connection carries only reports, if the ends can find a UDP path.
+    fn check_tcp_is_idle(&mut self) -> Result<(), Broken> {
+        // Without endpoints for A, B cannot look for another path than the one that A uses.
+        let is_blocked = self.net.udp_blocks.as_flattened().contains(&true);
+        if !self.has_open_udp_path() || is_blocked && !self.b_has_endpoints() {
+            return Ok(());
+        }
+        // Beside a one-way block, a handshake can cause a brief failover.
+        for _ in 0..if self.has_one_way_block() { 3 } else { 1 } {
+            let before = self.net.by_tcp;
+            self.run(seconds(10))?;
+            // Each end reports twice a second.
+            if self.net.by_tcp - before <= 42 {
+                return Ok(());
+            }
+        }
+        Err("TCP is still in use, although UDP works".to_owned())
     }
 
     /// Returns one of [`DURATIONS`], give or take half of it, but at most 5 s.
@@ -240,7 +273,8 @@ impl Simulation {
         let end = pick(rng, ENDS);
         let direction = pick(rng, [Direction::FromA, Direction::FromB, Direction::Both]);
         let message = pick(rng, ["initiation", "response", "keepalive", "data"]);
-        match rng.u8(..12) {
+        let blocks = [None, Some(Direction::FromA), Some(Direction::FromB), Some(Direction::Both)];
+        match rng.u8(..if self.has_ipv6 { 18 } else { 12 }) {
             0..2 => Change::Link(Link::Healthy),
             2..5 => Change::Link(Link::Cut(direction)),
             5 => Change::Link(Link::UdpBlocked(direction)),
@@ -249,6 +283,7 @@ impl Simulation {
             8 => Change::Link(Link::Losing(message, direction)),
             9 => Change::Restart(end),
             10 => Change::NewSourceAddress,
+            12.. => Change::Blocks([pick(rng, blocks), pick(rng, blocks)]),
             // B has no endpoints for a peer behind NAT.
             _ if self.endpoints[end as usize].is_empty() => Change::DeadFirstEndpoint(End::A),
             _ => Change::DeadFirstEndpoint(end),
@@ -262,6 +297,11 @@ impl Simulation {
         match change {
             Change::Link(link) if link == self.link => return,
             Change::Link(link) => self.set_link(link),
+            Change::Blocks(blocks) => {
+                self.net.udp_blocks = blocks.map(|block| {
+                    ENDS.map(|end| block.is_some_and(|direction| direction.includes(end.is_a())))
+                });
+            }
             Change::Restart(end) => {
                 if end == End::B && self.may_b_seem_passive {
                     self.restart_overlooked_until = now + PASSIVE_SILENCE;
@@ -289,8 +329,10 @@ impl Simulation {
         }
 
         let has_lossless_path = match self.link {
-            Link::Healthy => true,
-            Link::UdpBlocked(_) => self.standby.is_some(),
+            // A limit that the protocol page states: a handshake can make an end roam to a path
+            // that works only towards it.
+            Link::Healthy if self.has_open_udp_path() => !self.has_one_way_block(),
+            Link::Healthy | Link::UdpBlocked(_) => self.standby.is_some(),
             _ => false,
         };
         let has_worked = self.works_from.is_some_and(|from| now >= from);
@@ -307,10 +349,25 @@ impl Simulation {
         self.expected.clear();
     }
 
+    /// Returns true if IPv4 or IPv6 is blocked in neither direction.
+    fn has_open_udp_path(&self) -> bool {
+        self.net.udp_blocks.contains(&[false; 2])
+    }
+
+    /// Returns true if IPv4 or IPv6 is blocked in exactly one direction.
+    fn has_one_way_block(&self) -> bool {
+        self.net.udp_blocks.iter().any(|[from_a, from_b]| from_a != from_b)
+    }
+
+    /// Returns true if B is configured with the present addresses of A.
+    fn b_has_endpoints(&self) -> bool {
+        self.endpoints[End::B as usize].contains(&self.net.wire.a.address)
+    }
+
     /// Returns [`RECOVERY`], but more for a limit that the protocol page states: a restarted
     /// B that cannot reach A must wait until A notices the restart.
     fn recovery(&self) -> Duration {
-        if self.endpoints[End::B as usize].contains(&self.net.wire.a.address) {
+        if self.b_has_endpoints() {
             return RECOVERY;
         }
         RECOVERY + self.restart_overlooked_until.saturating_sub(self.net.now())

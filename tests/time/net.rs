@@ -2,7 +2,7 @@
 //! of virtual time. `now` and boringtun's mock clock advance together from event to event, without
 //! sleeping.
 //!
-//! Each device also has an IPv6 address. A test that lists it as an endpoint gets a second UDP path.
+//! Each device also has an IPv6 address. Listing it as an endpoint adds a second UDP path.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
