@@ -225,7 +225,8 @@ impl Simulation {
         let duration = self.pick_duration();
         self.run(duration)?;
         self.apply(Change::Link(Link::Healthy));
-        if !self.has_open_udp_path() && self.standby.is_none() {
+        // Without a standby, even a one-way block can prevent a session: see the protocol page.
+        if self.works_from.is_none() && self.standby.is_none() {
             self.apply(Change::Blocks([None; 2]));
         }
 
