@@ -131,13 +131,14 @@ END
 readonly START_SCRIPT=/usr/local/bin/start.sh OWN_ADDRESS=--cluster.listen-address=127.0.0.1:9094
 readonly EXEC_DEBIAN='exec /usr/bin/prometheus-alertmanager $ARGS'
 
-# Nothing is attached, so Debian's drop-in decides. $MORE and /etc/default/more have a listen address.
+# Nothing is attached, so Debian's drop-in decides. $MORE and /etc/am.flags have a listen address.
 indirect_flags() {
   with_strict_tunnel
   echo "MORE=$OWN_ADDRESS" >"$tree/etc/default/more"
+  echo "$OWN_ADDRESS" >"$tree/etc/am.flags"
   override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE"
   override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'"
-  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$(sed s/^MORE=// /etc/default/more)" 'ExecStartPre=/bin/echo checking'
+  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$(sed /^#/d /etc/am.flags)" 'ExecStartPre=/bin/echo checking'
   succeeds journalctl --unit "$DEBIAN"
   said 'keeps its own cluster flags: it has refused a repeated address flag'
 
