@@ -151,7 +151,9 @@ impl PathSelector {
         match (purpose, self.active_connection(now)) {
             (Purpose::UdpProbe, None) => None,
             // Some probes arrive. Find out whether they do at the endpoint that data would use.
-            (Purpose::UdpProbe, Some(_)) if self.is_udp_confirmed() && self.receives_udp(now) => {
+            (Purpose::UdpProbe, Some(_))
+                if self.is_udp_confirmed(now) && self.receives_udp(now) =>
+            {
                 self.current
             }
             (Purpose::UdpProbe, Some(_)) => self.rotate(now),
@@ -419,9 +421,9 @@ impl PathSelector {
         self.active_connection(now).is_some()
     }
 
-    /// Returns true if the peer has last reported that our UDP datagrams arrive.
-    pub(super) fn is_udp_confirmed(&self) -> bool {
-        self.tcp.report == Some(true)
+    /// Returns true if the peer currently reports that our UDP datagrams arrive.
+    pub(super) fn is_udp_confirmed(&self, now: Instant) -> bool {
+        self.tcp.report == Some(true) && !self.is_tcp_stalled(now)
     }
 
     /// Returns true if a new TCP connection has not delivered the peer's first report yet.

@@ -848,7 +848,7 @@ impl Peer {
     fn check_transport(&mut self, cx: &mut Context<'_>) {
         if self.path.poll_transport_change(cx.now) {
             cx.probes.tunnel_interrupted(cx.id);
-            if self.path.uses_tcp(cx.now) || self.path.is_udp_confirmed() {
+            if self.path.uses_tcp(cx.now) || self.path.is_udp_confirmed(cx.now) {
                 self.resend.rewind();
                 self.resend_lost(cx);
             } else {

@@ -54,6 +54,12 @@ fn tunnel_keeps_its_promises_under_random_faults() {
     (first..first + 300).for_each(play);
 }
 
+/// B's UDP is blocked on both paths, so A uses TCP despite positive reports. Then a cut stalls TCP.
+#[test]
+fn gossip_is_not_resent_into_a_cut_because_of_an_old_report() {
+    play(113_731_641_756_343);
+}
+
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
