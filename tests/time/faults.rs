@@ -148,8 +148,19 @@ struct Expected {
 /// A cut, or a block of all UDP, that has hit a working tunnel.
 struct Outage {
     since: Duration,
+    /// For an outage in one direction, when the next rekey is due.
+    rekey_at: Option<Duration>,
     /// The gossip since then: when it was sent, by which end, and its number.
     gossip: Vec<(Duration, End, u64)>,
+}
+
+impl Outage {
+    /// Returns true if an outage that ends now is within the limits of the resend.
+    fn must_be_resent(&self, now: Duration) -> bool {
+        // The peer signals a short one-way outage by a handshake, which a rekey hides.
+        let is_hidden = self.rekey_at.is_some_and(|at| at < now + seconds(2));
+        now >= self.since + if is_hidden { RECOVERY } else { MIN_OUTAGE }
+    }
 }
 
 /// The description of a broken promise.
@@ -344,11 +355,14 @@ impl Simulation {
         };
         let has_worked = self.works_from.is_some_and(|from| now >= from);
         self.outage = match change {
-            Change::Link(Link::Cut(_) | Link::UdpBlocked(_)) if has_worked => {
-                Some(Outage { since: now, gossip: Vec::new() })
+            Change::Link(Link::Cut(direction) | Link::UdpBlocked(direction)) if has_worked => {
+                let handshake = self.last_handshake().filter(|_| direction != Direction::Both);
+                let age = handshake.map(|at| self.net.wire.now - at);
+                let rekey_at = age.map(|age| now + REKEY_AFTER.saturating_sub(age));
+                Some(Outage { since: now, rekey_at, gossip: Vec::new() })
             }
             Change::Link(Link::Healthy) => {
-                self.outage.take().filter(|outage| now >= outage.since + MIN_OUTAGE)
+                self.outage.take().filter(|outage| outage.must_be_resent(now))
             }
             _ => None,
         };
