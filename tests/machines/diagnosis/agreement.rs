@@ -46,6 +46,8 @@ struct Fault {
     observers: &'static [usize],
     cause: &'static str,
     fix: &'static str,
+    /// The fix, if only machine2 knows it exactly.
+    fix_on_machine2: Option<&'static str>,
     /// The cause afterwards, if the record of the affected machine adds to what the others could
     /// know.
     in_hindsight: Option<&'static str>,
@@ -63,6 +65,7 @@ const FAULT: Fault = Fault {
     observers: &[1, 2, 3],
     cause: "",
     fix: "",
+    fix_on_machine2: None,
     in_hindsight: None,
     by_tcp: None,
     behind_nat: None,
@@ -140,21 +143,23 @@ faults! {
         // machine2 calls itself "this machine", and has the reason.
         observers: &[1, 3],
         cause: "the overlay interface is not up on machine2",
-        fix: "its log on machine2 has the reason",
+        fix: "start that container. Otherwise, hushwire's log there has the reason",
         ..FAULT
     },
     firewall_drops_what_leaves_the_tunnel: Fault {
         needs_alertmanager: true,
         inject: |site| site.filter(2, "input", "iifname hush0 tcp dport 9094 drop"),
         cause: "a firewall on machine2 drops inbound packets from the tunnel",
-        fix: "iifname \"hush0\" accept",
+        fix: "allow hush0 on machine2. `hushwire doctor` there prints the exact fix",
+        fix_on_machine2: Some("iifname \"hush0\" accept"),
         ..FAULT
     },
     firewall_drops_what_enters_the_tunnel: Fault {
         needs_alertmanager: true,
         inject: |site| site.filter(2, "output", "oifname hush0 udp dport 9094 drop"),
         cause: "a firewall on machine2 drops outbound packets to the tunnel",
-        fix: "oifname \"hush0\" accept",
+        fix: "allow hush0 on machine2. `hushwire doctor` there prints the exact fix",
+        fix_on_machine2: Some("oifname \"hush0\" accept"),
         ..FAULT
     },
     file_has_another_address: Fault {
@@ -236,6 +241,7 @@ fn views_agree_on(fault: &Fault, underlay: Underlay) {
     let injected = now();
     (fault.inject)(&mut site);
     for number in fault.observers {
+        let fix = fault.fix_on_machine2.filter(|_| *number == 2).unwrap_or(fix);
         wait_for_finding(&site.tunnels[number - 1], cause, finding.unwrap_or((cause, fix)));
     }
     let diagnosed = now();
