@@ -467,7 +467,14 @@ impl Simulation {
             self.expected.push_back(Expected { deadline: now + delay, from, is_gossip, number });
         } else if is_gossip && let Some(outage) = &mut self.outage {
             // A datagram that was already in flight may seem to acknowledge earlier gossip.
-            if now > outage.since + delay {
+            let mut acknowledged_for = delay;
+            // So may a peer that reaches us only by TCP, until the cut closes that connection.
+            let only_by_tcp =
+                self.net.udp_blocks.iter().all(|blocks| blocks[usize::from(from.is_a())]);
+            if only_by_tcp && matches!(self.link, Link::Cut(cut) if cut != Direction::Both) {
+                acknowledged_for += TCP_SILENCE + TICK + delay;
+            }
+            if now > outage.since + acknowledged_for {
                 outage.gossip.push((now, from, number));
             }
         }
