@@ -123,7 +123,7 @@ collect_pages() {
 
 install_files() {
   if [[ ! -x $binary ]]; then
-    echo "$binary does not exist; run cargo build --release --locked" >&2
+    echo "$binary does not exist: run cargo build --release --locked, or set BINARY" >&2
     exit 1
   fi
   install -D -m 755 "$binary" "$place/bin/hushwire"
