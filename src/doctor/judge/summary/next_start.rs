@@ -94,7 +94,7 @@ fn restart_by_unit(unit: &Unit) -> Restart {
 fn restart_of_container(container: &OwnedContainer) -> Restart {
     let details = &container.details;
     match &container.unit {
-        // podman 5.8 ignores the restart policy after a reload by SIGHUP; older versions obey it.
+        // podman 5.8 and 6.1 ignore the restart policy after a SIGHUP; older versions obey it.
         Some(unit)
             if unit.restarts != Some(true) && container.is_podman && container.restarts() =>
         {
