@@ -57,7 +57,10 @@ mod tests {
             take_short_slices().unwrap();
             let after = attributes().unwrap();
             // Before Linux 6.12, the kernel always reports a slice of 0.
-            let expected = if before.sched_runtime == 0 { 0 } else { SHORTEST_SLICE };
+            let has_slices = before.sched_runtime != 0;
+            // The test inherits its policy, for example from `chrt --idle cargo test`.
+            let is_changed = has_slices && before.sched_policy == libc::SCHED_OTHER as u32;
+            let expected = if is_changed { SHORTEST_SLICE } else { before.sched_runtime };
             assert_eq!(after.sched_runtime, expected);
             let priority = |it: &libc::sched_attr| (it.sched_policy, it.sched_nice);
             assert_eq!(priority(&after), priority(&before));
