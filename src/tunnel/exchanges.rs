@@ -58,7 +58,7 @@ impl Exchanges {
     }
 
     /// Returns true if the member is seen to exchange its state every 5 s or more often.
-    pub(super) fn are_frequent(&self, now: Instant) -> bool {
-        self.last_short_pause.is_some_and(|at| now < at + EVIDENCE_TTL)
+    pub(super) fn are_frequent(&self, as_of: Instant) -> bool {
+        self.last_short_pause.is_some_and(|at| as_of < at + EVIDENCE_TTL)
     }
 }

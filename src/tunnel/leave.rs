@@ -113,9 +113,9 @@ impl LocalMember {
     }
 
     /// Returns true if a peer's member is seen to exchange its state at least every 5 s.
-    pub(super) fn exchanges_frequently(&self, now: Instant, id: PeerId) -> bool {
+    pub(super) fn exchanges_frequently(&self, as_of: Instant, id: PeerId) -> bool {
         let exchanges = self.peers.get(&id).and_then(|address| self.exchanges.get(address));
-        exchanges.is_some_and(|exchanges| exchanges.are_frequent(now))
+        exchanges.is_some_and(|exchanges| exchanges.are_frequent(as_of))
     }
 
     /// Reads the cluster label and new incarnation numbers from an outgoing gossip datagram.

@@ -168,9 +168,23 @@ fn slow_transfer_of_a_large_state_does_not_hide_the_interval() {
     mesh.lost = PAIR;
     let syn = mesh.dial(2, GOSSIP);
     assert_eq!(mesh.run(LATEST), [End::Unreachable(syn)]);
+}
 
-    mesh.run(seconds(300));
-    assert_eq!(mesh.keep_dialing(seconds(5)), [], "no exchange has been seen for five minutes");
+#[test]
+fn evidence_of_the_interval_expires_only_while_the_peer_is_heard() {
+    for lost in ANY_DIRECTION {
+        let mut mesh = Mesh::of(3, 1);
+        mesh.lost = lost;
+        mesh.run(seconds(600));
+        let syn = mesh.dial(2, GOSSIP);
+        assert_eq!(mesh.run(AT_ONCE), [End::Unreachable(syn)], "{lost:?}");
+
+        // The peer is heard again, and no exchange has been seen for over five minutes.
+        mesh.lost = &[];
+        mesh.run(seconds(10));
+        mesh.lost = lost;
+        assert_eq!(mesh.keep_dialing(seconds(10)), [], "{lost:?}");
+    }
 }
 
 #[test]

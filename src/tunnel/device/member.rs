@@ -103,13 +103,14 @@ impl Device {
     /// passed.
     pub(super) fn reset_connections(&mut self, now: Instant) {
         for id in self.peers.ids() {
-            let deadline = self.peers.get(id).and_then(|peer| peer.reset_deadline(now));
-            if deadline.is_some_and(|deadline| deadline <= now) {
+            let Some(peer) = self.peers.get(id) else { continue };
+            if peer.reset_deadline(now).is_some_and(|deadline| deadline <= now) {
                 let others = self.member.peers().filter(|other| *other != id);
                 let others = others.filter_map(|other| Some(self.peers.get(other)?.link(now)));
                 let cluster = resets::Cluster {
                     others: others.collect(),
-                    exchanges_frequently: self.member.exchanges_frequently(now, id),
+                    // No exchange can renew the evidence during an outage, so it must not age.
+                    exchanges_frequently: self.member.exchanges_frequently(peer.last_heard(), id),
                 };
                 self.with_peer(now, id, |peer, cx| peer.reset_connections(cx, &cluster));
             }
