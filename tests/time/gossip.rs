@@ -189,3 +189,19 @@ fn gossip_of_an_outage_in_one_direction_arrives_soon_after_it() {
         }
     }
 }
+
+/// No acknowledgement is late, so only the gap in the peer's counters shows the loss.
+#[test]
+fn gossip_of_a_blip_on_a_busy_link_is_resent() {
+    let mut net = Net::gossiping(1, Path { delay: (1, 1), ..Path::GOOD });
+    net.connect(true);
+    net.send_every(millis(100));
+    net.run(millis(5020));
+    net.path.loss = 1.0;
+    net.run(millis(200));
+    net.path.loss = 0.0;
+    net.run(millis(2000));
+    for flow in &net.flows {
+        assert_eq!(flow.delivered, flow.sent, "{}", net.report());
+    }
+}
