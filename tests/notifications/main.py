@@ -50,7 +50,7 @@ def parse_arguments() -> argparse.Namespace:
         command.add_argument("--rate", type=float, default=2, help="alerts per second")
     only = (
         "play only the faults with a matching name; the word `sites` selects cuts between two sites, for --sizes 4, "
-        "and `short` selects short cuts of a pair, for --sizes 3"
+        "and `short` or `lasting` selects such cuts of a pair, for --sizes 3"
     )
     run.add_argument("--only", default="", metavar="REGEX", help=only)
     run.add_argument("--rounds", type=int, default=1, help="how often each fault occurs")

@@ -16,6 +16,7 @@ from schedule import (
     DEATH,
     DOWN,
     FAULTS,
+    LASTING_CUT,
     PEER_TIMEOUT,
     SHORT_FAULTS,
     SITE_FAULTS,
@@ -64,6 +65,13 @@ class Schedule(unittest.TestCase):
             return sum("sites" in fault.name for fault in draw_faults(random.Random(1), only, 1, size=4))
 
         self.assertEqual([cuts(""), cuts("30 s"), cuts("sites")], [0, 0, len(SITE_FAULTS)])
+
+    def test_lasting_cut_is_played_only_on_request_and_after_a_quiet_time(self) -> None:
+        for only in ("", "pair", "short"):
+            self.assertNotIn(LASTING_CUT.name, [fault.name for fault in draw_faults(random.Random(1), only, 1)])
+        first, second = draw_faults(random.Random(1), "lasting", 2, death=False)
+        self.assertEqual((first.name, second.name), (LASTING_CUT.name, LASTING_CUT.name))
+        self.assertGreaterEqual(min(first.begin, second.begin - first.end), 90)
 
     def test_each_short_cut_gets_a_large_log_entry_and_a_large_silence(self) -> None:
         self.assertEqual(large_messages(draw_faults(random.Random(1), "", 1), 0), [])
