@@ -9,6 +9,8 @@ use std::time::Duration;
 use crate::process::resolver::{self, Question};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for a killed lookup. One that hangs in the kernel may never exit.
+const REAP_TIMEOUT_MS: u32 = 200;
 
 /// Returns the addresses of an endpoint, at least one. This uses the same resolver as the daemon,
 /// but with a much shorter timeout.
@@ -19,8 +21,7 @@ pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
 
     let (name, port) = endpoint.rsplit_once(':').unwrap_or_default();
     let (output, input) = io::pipe()?;
-    // Dropping `_lookup` kills the resolver process, which also ends the reader thread below.
-    let _lookup = Question::start(name, input)?;
+    let lookup = Question::start(name, input)?;
 
     let (sender, response) = mpsc::channel();
     thread::spawn(move || {
@@ -30,9 +31,25 @@ pub(super) fn resolve(endpoint: &str) -> io::Result<Vec<SocketAddr>> {
         sender.send(bytes)
     });
 
-    let Ok(bytes) = response.recv_timeout(RESOLVE_TIMEOUT) else {
+    let response = response.recv_timeout(RESOLVE_TIMEOUT);
+    // This also ends the reader thread.
+    kill_and_reap(lookup);
+
+    let Ok(bytes) = response else {
         return Err(io::Error::new(ErrorKind::TimedOut, "no answer after 2 s"));
     };
     let addresses = resolver::addresses(&bytes, port.parse().unwrap_or_default());
     if addresses.is_empty() { Err(io::Error::other("no address found")) } else { Ok(addresses) }
+}
+
+/// Kills a lookup, and waits briefly for it. A sidecar's process 1 would inherit it as a zombie,
+/// and does not reap orphans.
+fn kill_and_reap(mut lookup: Question) {
+    lookup.kill();
+    for _ in 0..REAP_TIMEOUT_MS {
+        if lookup.has_ended() {
+            return;
+        }
+        thread::sleep(Duration::from_millis(1));
+    }
 }

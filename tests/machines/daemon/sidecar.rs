@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::network::hosts::{self, Hosts};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
 use crate::support::doctor::diagnosed;
 use crate::support::lab::{Family, Lab};
@@ -254,10 +255,41 @@ fn doctor_names_the_redirect_of_a_service_mesh() {
     diagnosed(&tunnels[0], "a firewall", &["this machine: Host firewall"]);
 }
 
+/// As the container's process 1, the sidecar inherits each process that `doctor` leaves behind.
+#[test]
+fn doctor_leaves_no_zombie_in_the_container() {
+    let lab = Lab::new(2);
+    let (pod, identities) = (lab.machine(1), hosts::identities());
+    let hosts = Hosts::new(pod);
+    hosts.set(&["192.0.2.2"]);
+    let files = Tunnel::write_files(&identities[0], &shared_file(GOSSIP_ONLY, &identities));
+    let config = files.path().join("hushwire.toml").display().to_string();
+    let container = ["--pid", "--kill-child", "--mount-proc", HUSHWIRE, "up", "--sidecar"];
+    let unshare = pod.start("unshare", &[&container[..], &["--config", &config]].concat());
+    pod.run(HUSHWIRE, &["wait", "--config", &config, "--timeout", "60"]);
+    let sidecar = unshare.with_children()[1].to_string();
+
+    let doctor =
+        ["--target", &sidecar, "--pid", "--mount", HUSHWIRE, "doctor", "--config", &config];
+    let said = pod.attempt("nsenter", &doctor).stdout;
+    let said = String::from_utf8_lossy(&said);
+    assert!(said.contains("192.0.2.2"), "it has not resolved the name: {said}");
+
+    // The sidecar's own lookups are zombies for a moment.
+    let is_zombie = |pid: &str| {
+        fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains("(zombie)"))
+    };
+    wait_for("the container to have no zombie", seconds(10), || {
+        let children = fs::read_to_string(format!("/proc/{sidecar}/task/{sidecar}/children"));
+        let children = children.expect("the sidecar runs");
+        (!children.split_whitespace().any(is_zombie)).then_some(())
+    });
+}
+
 #[test]
 fn doctor_takes_source_nat_for_no_stale_name() {
     let lab = Lab::new(2);
-    let hosts = crate::network::hosts::Hosts::new(lab.machine(1));
+    let hosts = Hosts::new(lab.machine(1));
     hosts.set(&["192.0.2.77"]);
     let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
     // Its datagrams come from another address than its name has, as from a node.
