@@ -127,6 +127,8 @@ async fn serve_client(stream: TcpStream, calls: mpsc::Sender<TypedCall>) {
     });
     let connection = http1::Builder::new()
         .keep_alive(false)
+        // A client such as `nc -N` closes its sending side after the request.
+        .half_close(true)
         .max_buf_size(REQUEST_LIMIT)
         .serve_connection(TokioIo::new(stream), service);
     // Do not log errors: a slow client, or one that does not speak HTTP, is not the operator's

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::process::Command;
 
 use hushwire::health::status::{PeerStatus, Status};
@@ -376,6 +376,25 @@ fn endpoint_refuses_abuse_and_the_tunnel_goes_on() {
     slow.write_all(b"GET /metrics HTTP/1.1\r\n").unwrap();
     assert!(is_closed(&slow), "an incomplete request has no time limit");
     assert_eq!(tunnels[0].worker(), worker);
+}
+
+/// `nc -N` does that.
+#[test]
+fn client_that_closes_its_sending_side_gets_the_metrics() {
+    let lab = Lab::new(1);
+    let identities = Identity::all(1, Family::V4, &[Family::V4]);
+    let _tunnels = Tunnel::start_all_with(&lab, &head("127.0.0.1:9586"), &identities);
+    let server = SocketAddr::from(([127, 0, 0, 1], 9586));
+    // The response can overtake a single FIN.
+    for _ in 0..20 {
+        let mut client = lab.machine(1).connect(server, seconds(30)).expect("a connection");
+        client.write_all(b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+        client.shutdown(Shutdown::Write).unwrap();
+        let mut response = String::new();
+        client.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response:?}");
+        assert!(response.contains("\nhushwire_build_info"), "{response}");
+    }
 }
 
 #[test]
