@@ -6,6 +6,18 @@
 - name: Require that the member has joined on the overlay
   when: not ansible_check_mode
   block:
+    # A unit counts as started while its `docker run` is still pulling the image. The tasks below report a failure.
+    - name: Wait up to a minute for the container to start
+      ansible.builtin.command:
+        argv: [hushwire, check, --json, "--member={{ _hushwire_target }}"]
+      register: _hushwire_start
+      until: _hushwire_start.rc == 0 and (_hushwire_start.stdout | from_json).member.state != 'none'
+      retries: 30
+      delay: 2
+      changed_when: false
+      ignore_errors: true
+      when: _hushwire_has_container
+
     # Only now is it known whether the container is on the host network.
     - name: Attach the container as it is now
       ansible.builtin.import_tasks: container.yml
