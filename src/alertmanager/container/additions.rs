@@ -15,6 +15,13 @@ const VOLUME_KEY: &str = "alertmanager-storage";
 /// The comment on the lines that use [`VOLUME_KEY`]. Without those lines, a rollback to the old
 /// Compose file would give the container a new, empty volume.
 const KEEP_COMMENT: &str = "  # keep this in a rollback";
+/// The comment on that volume's `name`. Compose warns at each deploy that it has not created the
+/// volume, and its advice would keep Prometheus down too.
+const NAME_COMMENT: &str =
+    "    # This name is this machine's own. On another, it gives an empty volume.
+    # Ignore Compose's advice to make the volume `external`: once it is
+    # deleted, as by a prune, Compose would then start no service at all.
+";
 
 /// The lines to add to a container's definition.
 pub(crate) struct Additions<'a> {
@@ -129,7 +136,7 @@ impl<'a> Additions<'a> {
         }
         if let Some(Mount { name, .. }) = self.volume {
             text += &format!(
-                "volumes:\n  {VOLUME_KEY}:{KEEP_COMMENT}\n    external: true\n    name: \"{name}\"\n"
+                "volumes:\n  {VOLUME_KEY}:{KEEP_COMMENT}\n{NAME_COMMENT}    name: \"{name}\"\n"
             );
         }
         text
@@ -262,7 +269,9 @@ services:
       - alertmanager-storage:/alertmanager  # keep this in a rollback
 volumes:
   alertmanager-storage:  # keep this in a rollback
-    external: true
+    # This name is this machine's own. On another, it gives an empty volume.
+    # Ignore Compose's advice to make the volume `external`: once it is
+    # deleted, as by a prune, Compose would then start no service at all.
     name: "1e5"
 
 Delete any other line that mounts /alertmanager.

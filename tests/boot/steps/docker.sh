@@ -246,6 +246,34 @@ growing_cluster() {
   for number in 2 3; do type_on "$number" block:docker-detach; done
 }
 
+# A stack that mounts no storage gets the printed lines. Later its volume is deleted, as by `down` and a prune.
+pruned_volume() {
+  local volume
+  with_docker_hosts
+  use_machine 1
+  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+    '    ports: ["9093:9093"]' '  neighbour: {image: prom/alertmanager, container_name: neighbour}' | deploy
+  add_own_silence
+  volume=$(storage_volume)
+
+  # machine2 has no member yet, so only the volume has the silence.
+  create_keys block:init-first-container
+  type_on_each block:docker-attach
+  use_machine 1 && add_launcher_to_project alertmanager
+  type_in 'docker compose down && docker compose up --detach'
+  gets_silence of-machine1
+
+  use_machine 2
+  type_in "$(guide_block block:docker-first-start)"
+  gets_silence of-machine1
+
+  use_machine 1
+  type_in "docker compose down && docker volume rm $volume && docker compose up --detach"
+  [[ $(on docker inspect --format '{{.State.Running}}' neighbour) == true ]] || fail 'the other service does not run'
+  type_in "$(guide_block block:docker-check)"
+  gets_silence of-machine1
+}
+
 # machine1's container was started with --rm, so its volume ends with it, and only the export has its silence.
 removed_volume() {
   local number options words
