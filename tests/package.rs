@@ -179,12 +179,28 @@ fn cluster_of_the_operator_stays_as_it_is() {
     assert_eq!(root.flags_after_start("--log.level=debug"), "--log.level=debug");
 }
 
+/// A failed first start would make `systemctl restart` fail, and with it `detach --restore`.
+#[test]
+fn listen_address_in_a_variable_of_the_command_is_seen_before_the_first_start() {
+    let root = Root::with_variables();
+    for (words, has_address) in [
+        ("$CLUSTER", true),
+        ("${LISTEN}", true),
+        ("$FILE", true),
+        ("@${STATE_DIRECTORY}/flags", true),
+        ("$OTHERS $UNSET", false),
+    ] {
+        root.start_with(&format!("/run/alertmanager $ARGS {words}"), "");
+        for restart in ["", "Restart=on-failure\nNRestarts=0\n"] {
+            root.show(restart);
+            let expected = if has_address { "-x".to_owned() } else { format!("{FLAGS} -x") };
+            assert_eq!(root.flags_after_start("-x"), expected, "{words}, {restart}");
+        }
+    }
+}
+
 /// Each case has `ExecStart`, the script /etc/start, and whether they set a listen address.
-const INDIRECT_FLAGS: [(&str, &str, bool); 22] = [
-    ("/run/alertmanager $ARGS $CLUSTER", "", true),
-    ("/run/alertmanager $ARGS ${LISTEN}", "", true),
-    ("/run/alertmanager $ARGS $FILE", "", true),
-    ("/run/alertmanager $ARGS @${STATE_DIRECTORY}/flags", "", true),
+const INDIRECT_FLAGS: [(&str, &str, bool); 17] = [
     ("/bin/sh -c 'exec /run/alertmanager $$ARGS \"$$LISTEN\"'", "", true),
     ("/etc/start $ARGS", "exec /run/alertmanager --cluster.listen-address=:9094 \"$@\"", true),
     ("/etc/start", "exec /run/alertmanager $ARGS $CLUSTER", true),
@@ -195,7 +211,6 @@ const INDIRECT_FLAGS: [(&str, &str, bool); 22] = [
     ("/etc/start", "for f in /etc/more/*.env; do\n. $f\ndone; exec /run/alertmanager $MORE", true),
     ("/etc/start", "A=:1\nexec /run/alertmanager ${A:+--cluster.listen-address=$A}", true),
     ("/etc/start", "f() {\necho --cluster.listen-address=\n}\nexec /run/alertmanager $(f)", true),
-    ("/run/alertmanager $ARGS $OTHERS $UNSET", "", false),
     ("/bin/sh -c 'exec /run/alertmanager $$ARGS'", "", false),
     ("/etc/start $ARGS", "exec /run/alertmanager \"$@\"", false),
     ("/etc/start", "exec /run/alertmanager $ARGS $OTHERS", false),

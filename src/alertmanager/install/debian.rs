@@ -1,11 +1,12 @@
 //! The automatic drop-in for Debian's Alertmanager, which adds the overlay's flags to `$ARGS` at
 //! each start.
 //!
-//! The drop-in does not change a unit that has address flags in `$ARGS` or `ExecStart`. Its script,
-//! `config/systemd/alertmanager-args`, handles a listen address from anywhere else.
-//! `hushwire attach` supersedes the drop-in.
+//! The drop-in does not change a unit that has address flags in `$ARGS` or `ExecStart`, or a listen
+//! address in another variable of `ExecStart`. Its script, `config/systemd/alertmanager-args`,
+//! handles a listen address from anywhere else. `hushwire attach` supersedes the drop-in.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
 use std::path::Path;
 use std::{fs, io};
 
@@ -42,16 +43,30 @@ fn without_marked_flag(args: &str) -> &str {
 }
 
 /// Writes `$ARGS` to [`GENERATED`], with the flags from `overlay` in front, unless the operator has
-/// set address flags.
-pub(crate) fn write_args(args: &str, overlay: impl FnOnce() -> Vec<String>) -> io::Result<()> {
+/// set address flags. This process must have the unit's environment.
+pub(crate) fn write_args(
+    args: &str,
+    overlay: impl FnOnce() -> Vec<String>,
+    warn: impl FnOnce(&dyn Display),
+) -> io::Result<()> {
     let args = without_marked_flag(args);
     let mut given: Vec<_> = words::unquoted(args).into_iter().map(OsString::from).collect();
     // If systemd does not respond, assume Debian's default command, which has no flags besides
     // `$ARGS`.
-    if let Ok(service) = Service::load(UNIT) {
+    let service = Service::load(UNIT).ok();
+    if let Some(service) = &service {
         given.extend(service.command().into_iter().map(OsString::from));
     }
     if !Flags::parse(&given).addresses().is_empty() {
+        return Ok(());
+    }
+
+    // Alertmanager would refuse a second listen address, and `systemctl restart` would then fail.
+    let expanded = service.map(|service| expanded_command(&service, &variables(args)));
+    if expanded.is_some_and(|command| Flags::parse(&command).value(LISTEN).is_some()) {
+        warn(&format_args!(
+            "Alertmanager keeps its own cluster flags: a variable or an @file sets {LISTEN}"
+        ));
         return Ok(());
     }
 
@@ -63,21 +78,39 @@ pub(crate) fn write_args(args: &str, overlay: impl FnOnce() -> Vec<String>) -> i
     file::replace(Path::new(GENERATED), line.as_bytes(), 0o644)
 }
 
-/// Returns the variable, `@file` or wrapper from which the unit may get a listen address. This
-/// process must have the unit's environment.
+/// Returns the place in a wrapper from which the unit may get a listen address. This process must
+/// have the unit's environment.
 ///
 /// This is a guess, for when Alertmanager's own refusal of a second address cannot be used.
 pub(crate) fn find_listen_address(args: &str) -> Option<String> {
-    let command = Service::load(UNIT).ok()?.words();
-    let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != "ARGS").collect();
-    variables.push(("ARGS".into(), without_marked_flag(args).into()));
-    let value_of = |name: &str| {
-        let found = variables.iter().find(|(found, _)| found == name);
-        found.map(|(_, value)| value.to_string_lossy().into_owned())
-    };
+    let variables = variables(without_marked_flag(args));
+    let expanded = expanded_command(&Service::load(UNIT).ok()?, &variables);
+    if expanded.is_empty() {
+        return None;
+    }
+
+    let search_path = value_in(&variables, "PATH").unwrap_or_default();
+    let environment = CommandEnvironment { search_path, variables: &variables };
+    // Our launch script names the flag, but replaces a listen address among its arguments.
+    Invocation::parse(&expanded, &environment).wrapper?.source_of_listen_address(LAUNCH)
+}
+
+/// Returns this process's environment, with `args` as `$ARGS`.
+fn variables(args: &str) -> Vec<(OsString, OsString)> {
+    let others = std::env::vars_os().filter(|(name, _)| name != "ARGS");
+    others.chain([("ARGS".into(), args.into())]).collect()
+}
+
+fn value_in<'a>(variables: &'a [(OsString, OsString)], name: &str) -> Option<&'a OsStr> {
+    variables.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_os_str())
+}
+
+/// Returns the words of `ExecStart`, with its variables replaced by their values.
+fn expanded_command(service: &Service, variables: &[(OsString, OsString)]) -> Vec<OsString> {
+    let value_of = |name: &str| Some(value_in(variables, name)?.to_string_lossy().into_owned());
 
     let mut expanded: Vec<OsString> = Vec::new();
-    for word in &command {
+    for word in &service.words() {
         let text = expand(word, &value_of);
         // systemd splits the value of `$NAME` into words, but not the value of `${NAME}`.
         if word.starts_with('$') && !word.starts_with("${") {
@@ -86,17 +119,7 @@ pub(crate) fn find_listen_address(args: &str) -> Option<String> {
             expanded.push(text.into());
         }
     }
-    if expanded.is_empty() {
-        return None;
-    }
-    if Flags::parse(&expanded).value(LISTEN).is_some() {
-        return Some("a variable or an @file of its command".to_owned());
-    }
-
-    let search_path = OsString::from(value_of("PATH").unwrap_or_default());
-    let environment = CommandEnvironment { search_path: &search_path, variables: &variables };
-    // Our launch script names the flag, but replaces a listen address among its arguments.
-    Invocation::parse(&expanded, &environment).wrapper?.source_of_listen_address(LAUNCH)
+    expanded
 }
 
 /// Replaces each `$NAME` and `${NAME}` of a variable that is set. systemd or a shell may do that.

@@ -66,7 +66,7 @@ pub(super) fn run(
             let mut environment = environment.clone();
             environment.config.credentials_directory = None;
             environment.state_directory = None;
-            debian::write_args(args, || overlay_flags(&environment))
+            debian::write_args(args, || overlay_flags(&environment), warn)
         }
         Script::FindListenAddress { args } => {
             debian::find_listen_address(args).map_or(Ok(()), |place| writeln!(out, "{place}"))

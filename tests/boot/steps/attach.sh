@@ -137,6 +137,7 @@ indirect_flags() {
   echo "MORE=$OWN_ADDRESS" >"$tree/etc/default/more"
   echo "$OWN_ADDRESS" >"$tree/etc/am.flags"
   override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE"
+  [[ $(on systemctl show --value --property NRestarts "$DEBIAN") == 0 ]] || fail 'the first start has failed'
   override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'"
   script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$(sed /^#/d /etc/am.flags)" 'ExecStartPre=/bin/echo checking'
   succeeds journalctl --unit "$DEBIAN"
