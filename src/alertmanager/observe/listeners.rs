@@ -69,6 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs IPv6: scripts/test.sh runs it"]
     fn own_listeners_are_found_with_their_process() {
         let tcp = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let (_udp, udp_address) = ipv6_socket();

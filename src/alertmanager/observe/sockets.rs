@@ -196,6 +196,7 @@ pub(super) mod tests {
     }
 
     #[test]
+    #[ignore = "needs IPv6 and inet_diag: scripts/test.sh runs it"]
     fn both_sources_list_a_socket_with_its_user_and_inode() {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let (udp, udp_address) = ipv6_socket();

@@ -609,21 +609,23 @@ fn wg_shows_and_sets_the_device() {
     assert_eq!(refused, (false, "Unable to modify interface: Address already in use\n".into()));
 }
 
-/// Root is not kept out by the mode, so only an ordinary user's run tests the closed directory.
+/// The mode keeps out only a process without `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH`, which
+/// root usually has. So the gate runs this test as an ordinary user.
 #[test]
 fn closed_directory_is_a_denial_only_while_its_socket_is_served() {
     let scratch = Scratch::new();
     let fetch = || {
         let set_mode = |mode| std::fs::set_permissions(&scratch.0, PermissionsExt::from_mode(mode));
         set_mode(0).unwrap();
+        let can_enter = socket_path(&scratch.0, "other0").exists();
         let result = fetch_status_in(&scratch.0);
         set_mode(0o700).unwrap();
-        result.unwrap_err()
+        (result.unwrap_err(), can_enter)
     };
     let _other = listen(&socket_path(&scratch.0, "other0"), 0o700).unwrap();
-    assert!(matches!(fetch(), ClientError::NotRunning { .. }));
+    assert!(matches!(fetch(), (ClientError::NotRunning { .. }, _)));
 
     let _served = listen(&socket_path(&scratch.0, "test0"), 0o700).unwrap();
-    let is_root = rustix::process::geteuid().is_root();
-    assert_eq!(matches!(fetch(), ClientError::Denied(_)), !is_root);
+    let (error, can_enter) = fetch();
+    assert_eq!(matches!(error, ClientError::Denied(_)), !can_enter, "{error}");
 }
