@@ -6,6 +6,8 @@
 # network and a mount namespace. The run writes only to one temporary directory, and removes everything at the end, also
 # after an error.
 set -euo pipefail
+# This comes first, because the bash of macOS cannot read the rest.
+[[ $(uname) == Linux ]] || { echo 'The demo needs Linux. README.md shows how to run it in Docker.' >&2; exit 1; }
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
@@ -87,7 +89,7 @@ check_prerequisites() {
 build() {
   step 'Building: cargo build'
   local start=$SECONDS
-  as_builder cargo build --locked --quiet --bins --examples
+  as_builder cargo build --locked --bins --examples
   say "after $((SECONDS - start)) s"
 }
 

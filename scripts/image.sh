@@ -6,6 +6,8 @@
 # names, and crashes if their version differs.
 # cargo-auditable adds the list of dependencies to the program.
 set -euo pipefail
+# This comes first, because the bash of macOS cannot read the rest.
+[[ $(uname) == Linux ]] || { echo 'scripts/image.sh needs Linux.' >&2; exit 1; }
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 
@@ -67,7 +69,7 @@ compile() {
   local -x RUSTC_WORKSPACE_WRAPPER=cargo-auditable
   local -x CARGO_AUDITABLE_ORIG_ARGS='{"offline": false, "locked": true, "frozen": false, "config": []}'
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
-    cargo build --release --locked --quiet --target "$triple" --target-dir "$build"
+    cargo build --release --locked --target "$triple" --target-dir "$build"
   binary=$build/$triple/release/hushwire
 }
 

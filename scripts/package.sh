@@ -2,6 +2,8 @@
 # Builds a package with the static program and the files of scripts/install.sh, and prints its path.
 # The program is also left beside the package, as hushwire.ARCH, for hosts that get no package.
 set -euo pipefail
+# This comes first, because the bash of macOS cannot read the rest.
+[[ $(uname) == Linux ]] || { echo 'scripts/package.sh needs Linux.' >&2; exit 1; }
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
 

@@ -50,6 +50,17 @@ fn sudo_is_announced_and_asks_for_no_password_without_a_terminal() {
     assert!(code == Some(1) && said.starts_with(&format!("{probe} Missing: nft.")), "{said}");
 }
 
+/// The copies lack `scripts/lib`, so they must refuse before they load it.
+#[test]
+fn scripts_for_new_users_say_that_they_need_linux() {
+    for name in ["demo", "image", "package"] {
+        let (code, said) = run(&format!(
+            "uname() {{ echo Darwin; }}; export -f uname; cp \"$0/scripts/{name}.sh\" .; bash {name}.sh"
+        ));
+        assert!(code == Some(1) && said.contains("needs Linux"), "{name}: {said}");
+    }
+}
+
 #[test]
 fn source_archive_has_a_date_and_no_history() {
     let script = ". ./common.sh; touch --date @1700000000 Cargo.toml

@@ -153,7 +153,7 @@ is_in_foreground() {
 crate() {
   [[ ! -x target/tools/bin/$1 ]] || return 0
   notice "installing from crates.io to target/tools: $1 $2"
-  cargo install "$1" --version "$2" --locked --quiet --root target/tools "${@:3}"
+  cargo install "$1" --version "$2" --locked --root target/tools "${@:3}"
 }
 
 # conda_program PROGRAM PACKAGE installs a missing program that Debian 12 lacks from conda-forge to target/tools.
