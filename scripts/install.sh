@@ -110,6 +110,8 @@ collect_pages() {
   # The README takes the place of config/README.md, so it gets that page's glossary.
   sed -i 's#](config/README.md\#glossary)#](\#glossary)#' "$1/README.md"
   { echo && sed -n '/^## Glossary/,$p' config/README.md; } >>"$1/README.md"
+  # FILES puts the sample among the examples.
+  sed -i 's#](config/hushwire.toml)#](examples/hushwire.toml)#' "$1/README.md"
   # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
   find "$1" -name '*.md' -printf '%P\n' | while read -r file; do
     # One ../ for each folder of the page's path.

@@ -1,5 +1,6 @@
 //! The running hushwire: its start, its reloads, and where it keeps its interface.
 //!
+//! - [`readme`]: the tunnel alone, as the README shows it
 //! - [`service`]: messages to a service manager, kept descriptors, restart, watchdog
 //! - [`lifecycle`]: shutdown, leftovers of a crash, a second hushwire, descriptors, memory
 //! - [`reload`]: `hushwire reload` for every setting of the file; [`disk`]: while the disk stalls
@@ -21,6 +22,7 @@ mod fallback;
 mod lifecycle;
 mod netns;
 mod older;
+mod readme;
 mod reload;
 mod rest;
 mod service;
