@@ -18,6 +18,14 @@ pub struct Endpoint {
     pub stream: Option<Stream>,
 }
 
+impl Endpoint {
+    /// Returns true if the datagrams go by UDP, and not on a TCP connection.
+    #[inline]
+    pub(crate) fn is_udp(&self) -> bool {
+        self.stream.is_none()
+    }
+}
+
 /// Identifies a TCP connection with a peer. The numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stream(pub u32);

@@ -343,7 +343,7 @@ impl PathSelector {
     /// Records whether transport data or a handshake response came by UDP or TCP. Returns true if
     /// it came on a new TCP connection.
     pub(super) fn heard(&mut self, now: Instant, from: &Endpoint) -> bool {
-        if from.stream.is_none() {
+        if from.is_udp() {
             self.tcp.heard_by_udp = Some(now);
             return false;
         }

@@ -289,62 +289,42 @@ impl Peer {
         data: &[u8],
         follows_packet: bool,
     ) -> Result<Opened, DropReason> {
-        let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?;
-        let received = sessions.open(cx.now, data, cx.packets.reserve(data.len()));
-        if sessions.is_desynchronized() {
-            self.replace_session(cx);
-        }
-        let Received { opened, missing, is_older, is_newer } = received?;
-        if follows_packet && opened != Opened::Keepalive && missing == 0 && !is_older && !is_newer {
+        let Received { opened, missing, is_older, is_newer } = self.decrypt(cx, data)?;
+        let is_keepalive = opened == Opened::Keepalive;
+
+        // Fast path: the previous packet has done all that follows.
+        let is_next_in_session = missing == 0 && !is_older && !is_newer;
+        if follows_packet && is_next_in_session && !is_keepalive {
             self.counters.rx_bytes += data.len() as u64;
             self.path.update_loss_score(0);
             self.timers.ack_wanted(cx.now);
             return Ok(opened);
         }
+
         self.record_transport(cx, &from);
         // A reordered datagram does not show that its session is still in use.
-        if is_older && missing >= 0 && from.stream.is_none() {
+        let is_reordered = missing < 0;
+        if is_older && !is_reordered && from.is_udp() {
             self.detect_duplicate_key(cx.now, from);
         }
-        let missing = if self.path.has_recent_tcp(cx.now) { 0 } else { missing };
-        if missing != 0 {
-            self.missing_datagrams += missing;
-            let is_missing = self.missing_datagrams.unsigned_abs() > self.counters.rx_lost;
-            self.timers.missing_changed(cx.now, is_missing);
-        }
-        let pause = self.timers.heard(cx.now, opened == Opened::Keepalive);
+
+        let missing = self.count_losses(cx.now, missing);
+        let pause = self.timers.heard(cx.now, is_keepalive);
         self.message_received(cx, from, data.len());
-        if from.stream.is_none() {
+        if from.is_udp() {
             self.path.update_loss_score(missing);
         }
+
         if is_newer {
-            // An initiator uses its new session as soon as our response arrives, so the time since
-            // that response is one round trip.
-            let responded_at = self.keys.last_initiation().map(|(at, _)| at);
-            self.timers.session_confirmed(cx.now, responded_at);
-            if let Some(at) = responded_at {
-                self.resets.set_round_trip(cx.now - at);
-            }
-            self.session_established(cx);
-            if cx.has_gossip && from.stream.is_none() {
-                // A machine with a copy of the peer's key may divert our next keepalives. The peer
-                // would then take us for passive, and stop collecting evidence of that copy.
-                self.timers.ack_wanted(cx.now);
-            }
+            self.confirm_session(cx, from);
         }
         if !is_older {
             self.copy_detector.newest_session_used();
         }
-        self.resend_lost(cx);
-        if pause == Pause::Away && !is_newer && missing > 0 && cx.has_gossip {
-            // Some of the peer's datagrams were lost. If our datagrams kept arriving meanwhile, the
-            // peer mistook them for acknowledgements of its gossip. An early handshake makes the
-            // peer resend that gossip.
-            self.want_handshake(cx);
-        }
-        if self.resend.is_held() && !self.timers.is_set(Timer::Unconfirmed) {
-            self.want_handshake(cx);
-        }
+
+        let is_back_with_losses = pause == Pause::Away && !is_newer && missing > 0;
+        self.repair_gossip(cx, is_back_with_losses);
+
         let is_back_from_silence = cx.has_gossip && pause != Pause::None;
         if matches!(opened, Opened::Packet(_)) || is_back_from_silence {
             self.timers.ack_wanted(cx.now);
@@ -352,6 +332,17 @@ impl Peer {
         self.rekey_if_due(cx, REKEY_AFTER_TIME_RECEIVING);
         self.try_better_path(cx);
         Ok(opened)
+    }
+
+    /// Opens transport data into the next buffer for the TUN.
+    #[inline]
+    fn decrypt(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Result<Received, DropReason> {
+        let sessions = self.keys.sessions_mut().ok_or(DropReason::UnknownIndex)?;
+        let received = sessions.open(cx.now, data, cx.packets.reserve(data.len()));
+        if sessions.is_desynchronized() {
+            self.replace_session(cx);
+        }
+        received
     }
 
     /// Starts a handshake, because the peer reuses counters. A reused nonce can expose the
@@ -387,6 +378,54 @@ impl Peer {
         }
     }
 
+    /// Counts a gap in the peer's counters, or with -1 a late datagram that fills one.
+    ///
+    /// Returns the change in the number of missing datagrams.
+    fn count_losses(&mut self, now: Instant, gap: i64) -> i64 {
+        if gap == 0 || self.path.has_recent_tcp(now) {
+            return 0;
+        }
+        self.missing_datagrams += gap;
+        let is_missing = self.missing_datagrams.unsigned_abs() > self.counters.rx_lost;
+        self.timers.missing_changed(now, is_missing);
+        gap
+    }
+
+    /// Handles the first transport data of a session that the peer has initiated.
+    fn confirm_session(&mut self, cx: &mut Context<'_>, from: Endpoint) {
+        // An initiator uses its new session as soon as our response arrives, so the time since that
+        // response is one round trip.
+        let responded_at = self.keys.last_initiation().map(|(at, _)| at);
+        self.timers.session_confirmed(cx.now, responded_at);
+        if let Some(at) = responded_at {
+            self.resets.set_round_trip(cx.now - at);
+        }
+
+        self.session_established(cx);
+        if cx.has_gossip && from.is_udp() {
+            // A machine with a copy of the peer's key may divert our next keepalives. The peer
+            // would then take us for passive, and stop collecting evidence of that copy.
+            self.timers.ack_wanted(cx.now);
+        }
+    }
+
+    /// Resends our lost gossip, and starts a handshake if either end's resend waits for one.
+    fn repair_gossip(&mut self, cx: &mut Context<'_>, is_back_with_losses: bool) {
+        self.resend_lost(cx);
+
+        if is_back_with_losses && cx.has_gossip {
+            // Some of the peer's datagrams were lost. If our datagrams kept arriving meanwhile, the
+            // peer mistook them for acknowledgements of its gossip. An early handshake makes the
+            // peer resend that gossip.
+            self.want_handshake(cx);
+        }
+
+        let awaits_confirmation = self.timers.is_set(Timer::Unconfirmed);
+        if self.resend.is_held() && !awaits_confirmation {
+            self.want_handshake(cx);
+        }
+    }
+
     /// Counts a delivered packet, and any congestion mark that was discarded because the packet
     /// does not support ECN.
     pub(super) fn count_delivered(&mut self, inner: Ecn, outer: Ecn) {
@@ -411,7 +450,7 @@ impl Peer {
     /// Handles any authenticated message of the peer.
     fn message_received(&mut self, cx: &mut Context<'_>, from: Endpoint, len: usize) {
         self.counters.rx_bytes += len as u64;
-        if from.stream.is_none() {
+        if from.is_udp() {
             let source = if self.timers.is_source_changing(cx.now) { None } else { from.source };
             self.path.roam(cx.now, Endpoint { source, ..from });
         }
@@ -529,7 +568,7 @@ impl Peer {
         let out = cx.datagrams.reserve(INITIATION_LEN);
         // Never repeat an old initiation on TCP: the peer would reject it as a replay, and close
         // the connection.
-        let retransmit = to.stream.is_none() && self.timers.is_handshake_slow(cx.now);
+        let retransmit = to.is_udp() && self.timers.is_handshake_slow(cx.now);
         if let Some(len) = sessions.initiate(cx.now, out, retransmit) {
             self.queue_handshake(cx, to, len);
             debug!(peer = %self.keys.key(), to = %to.address, "handshake initiation sent");
@@ -658,7 +697,7 @@ impl Peer {
     /// UDP may be blocked only in our direction, so a TCP connection that is in use gets a copy.
     fn send_response(&mut self, cx: &mut Context<'_>, to: Endpoint, response: &[u8]) {
         let connection =
-            self.path.connection().filter(|_| to.stream.is_none() && self.path.uses_tcp(cx.now));
+            self.path.connection().filter(|_| to.is_udp() && self.path.uses_tcp(cx.now));
         for to in std::iter::once(to).chain(connection) {
             cx.datagrams.reserve(response.len()).copy_from_slice(response);
             self.queue_handshake(cx, to, response.len());
