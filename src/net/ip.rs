@@ -101,6 +101,7 @@ impl Headers {
             is_fragment: false,
             ports: None,
         };
+
         let mut has_transport_header = true;
         // Each extension header has at least 8 bytes, so the loop ends.
         while let Some([next, length, f0, f1]) = chunk(packet, headers.transport) {
@@ -115,6 +116,7 @@ impl Headers {
             };
             headers.protocol = next;
         }
+
         (headers.length <= packet.len()).then_some((headers, has_transport_header))
     }
 
@@ -225,6 +227,7 @@ impl Ecn {
 pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
     let length = u16::try_from(body.len()).ok()?;
     let [high, low] = length.to_be_bytes();
+
     // The IP header has a hop limit of 64 and, for IPv4, the "don't fragment" flag.
     let (mut header, addresses) = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
@@ -237,6 +240,7 @@ pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) 
         }
         _ => return None,
     };
+
     // The final zero pads a body of odd length to whole 16-bit words. After a body of even length,
     // `checksum` ignores that byte.
     let sum = checksum(&[&addresses[..], &[0, protocol, high, low], &body, &[0]].concat());
@@ -250,6 +254,7 @@ pub(super) fn packet(from: IpAddr, to: IpAddr, protocol: u8, mut body: Vec<u8>) 
         _ => (16, sum),
     };
     body.get_mut(at..at + 2)?.copy_from_slice(&sum.to_be_bytes());
+
     header.extend(addresses);
     if from.is_ipv4() {
         let sum = checksum(&header);

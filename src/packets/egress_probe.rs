@@ -40,6 +40,7 @@ pub async fn send(
             probes.push((socket, members));
         }
     }
+
     // Send the probes from the packet loop's thread. The device then expects each probe before it
     // arrives, and the loop wakes up only once.
     let send = move |device: &mut Device, now| {

@@ -231,6 +231,7 @@ pub fn start(
         let token = epoll::EventData::new_u64(token);
         epoll::add(&epoll, fd, token, epoll::EventFlags::IN)?;
     }
+
     let mut packets = PacketLoop {
         device,
         udp: None,
@@ -249,6 +250,7 @@ pub fn start(
         receive_buffer: vec![0; BUFFER_LEN],
         is_stopped: false,
     };
+
     let thread = std::thread::Builder::new().name("packets".into()).spawn(move || {
         if let Err(error) = scheduler::take_short_slices() {
             debug!(%error, "other processes may delay packets on a busy machine");
@@ -289,6 +291,7 @@ impl PacketLoop {
         let mut now = Instant::now();
         self.set_tun(now, tun);
         self.set_udp(now, udp);
+
         let mut ready = Vec::with_capacity(MAX_READY);
         while !self.is_stopped {
             self.wait(now, &mut ready);
@@ -297,12 +300,14 @@ impl PacketLoop {
             let wall = SystemTime::now();
             now = Instant::now();
             self.device.handle_clock(now, wall);
+
             // Run the timers before handling packets only if a timer is clearly overdue. A
             // keepalive that has only just become due can wait, because an outgoing packet may make
             // it unnecessary.
             if self.device.next_timeout().is_some_and(|due| due + QUIET_SLACK <= now) {
                 self.device.handle_timeout(now);
             }
+
             let is_only_event = ready.len() == 1;
             for event in ready.drain(..) {
                 if self.is_stopped {
@@ -319,12 +324,14 @@ impl PacketLoop {
                     socket => self.receive(now, socket as usize, is_only_event),
                 }
             }
+
             self.device.handle_timeout(now);
             self.tcp.handle_timeout(now, &mut self.device, &mut self.receive_buffer);
             self.seal_bulk(now);
             if let Some(idle) = &mut self.idle_watch {
                 idle.poll(now, &mut self.device);
             }
+
             // `receive` has already written its own packets to the TUN, but commands and the device
             // itself may have queued more.
             self.write(now);
@@ -368,6 +375,7 @@ impl PacketLoop {
                     return;
                 }
             };
+
             let packet = buffer.get(tun::HEADROOM..tun::HEADROOM + length).unwrap_or_default();
             match Headers::of(packet) {
                 Some(headers) => {
@@ -437,6 +445,7 @@ impl PacketLoop {
                 None => self.udp.as_ref().map_or_else(closed, |udp| udp.send(&transmit)),
                 Some(stream) => self.tcp.send(stream, &transmit, is_gossip),
             };
+
             match sent {
                 Ok(Sent::AsAsked) => {}
                 Ok(Sent::WithoutSource) => self.device.source_gone(peer),
@@ -451,6 +460,7 @@ impl PacketLoop {
                 }
             }
         }
+
         while let Some(event) = self.device.poll_event() {
             let _ = self.notices.send(Notice::Peer(event));
         }
@@ -472,10 +482,12 @@ impl PacketLoop {
                     return;
                 }
             };
+
             trace!(from = %received.from.address, bytes = received.len(), "datagrams received");
             let (contents, size) = received.burst();
             self.device.handle_burst(now, received.from, received.ecn, contents, size);
             bytes += received.len().max(RECEIVE_BUDGET / MAX_BATCH);
+
             // Skip the next read if it would probably find nothing: this was a single datagram, and
             // the loop had no other work during which more could have queued up.
             let is_last = !received.is_joined() && is_only_event && self.bulk.is_empty();

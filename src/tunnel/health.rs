@@ -252,6 +252,7 @@ impl Evidence {
         let is_unreachable = lacks_path && now >= last_heard + NO_PATH_TIMEOUT;
         let is_silent = is_unanswered || is_unreachable;
         let down_since = one_direction.or((is_silent || !has_session).then_some(last_heard));
+
         let is_certain = |symptom: &Symptom| match symptom.cause {
             Cause::CopiedKey | Cause::DisallowedSource => true,
             // The evidence for other causes can be forged, so report them only if the peer is down.

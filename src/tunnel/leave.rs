@@ -149,6 +149,7 @@ impl LocalMember {
         if !has_gossip_port || self.own_address != Some(headers.source) {
             return SegmentVerdict::Pass;
         }
+
         let connection = (from, SocketAddr::new(headers.destination, to));
         let was_holding = self.hold.is_some();
         let mut verdict = SegmentVerdict::Pass;
@@ -170,6 +171,7 @@ impl LocalMember {
         {
             exchanges.connection_closed(now, connection);
         }
+
         match &mut self.hold {
             Some(hold) if hold.packets.len() < MAX_HELD => {
                 hold.packets.push((*offload, *headers, packet.to_vec()));
@@ -207,6 +209,7 @@ impl LocalMember {
     ) -> Option<(&'a [u8], Instant)> {
         let segment = Segment::of(headers, packet)?;
         let index = self.connections.iter().position(|(tracked, _)| *tracked == connection);
+
         if segment.flags & SYN != 0 {
             self.last_active = Some(now);
             if index.is_none() {
@@ -215,6 +218,7 @@ impl LocalMember {
             }
             return None;
         }
+
         let index = index?;
         let (label, data) = memberlist::split_label(headers.payload(packet));
         if !label.is_empty() {

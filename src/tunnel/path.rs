@@ -316,6 +316,7 @@ impl PathSelector {
         if was_silent && self.is_listed(from) {
             self.silent_endpoints.push(from);
         }
+
         if std::mem::take(&mut self.loss_score) >= ROAMING_LOSS_THRESHOLD {
             self.hold_down(from, now + LOSSY_HOLD_DOWN);
             if self.trial == Some(to) {

@@ -114,6 +114,7 @@ impl Peer {
             self.drops.count(DropReason::NoEndpoint);
             return;
         }
+
         let is_sent =
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
@@ -123,6 +124,7 @@ impl Peer {
         if is_sent {
             return;
         }
+
         if is_gossip {
             self.resend.mark_lost();
         } else {
@@ -206,6 +208,7 @@ impl Peer {
             self.timers.batch_wanted(cx.now);
             return;
         }
+
         let Batch { lost, repeats } = self.resend.take_batch(cx.now, self.path.uses_tcp(cx.now));
         if !lost.is_empty() {
             debug!(peer = %self.public_key, packets = lost.len(), "lost gossip sent again");
@@ -215,6 +218,7 @@ impl Peer {
         for packet in lost.iter().chain(&repeats) {
             self.send_gossip(cx, packet);
         }
+
         if self.resend.has_due() {
             self.timers.batch_wanted(cx.now);
         }
@@ -551,10 +555,12 @@ impl Peer {
             // that it has now.
             self.with_standby_key(|peer| peer.send_initiation(cx, to));
         }
+
         self.path.record_attempt();
         // While the TCP connection is in use, there is no next endpoint to hurry to.
         let endpoint_count = if self.path.uses_tcp(cx.now) { 1 } else { self.path.rotation_len() };
         self.timers.initiation_sent(cx.now, endpoint_count, cx.rng);
+
         // This event is for users of the library; hushwire's own worker ignores it. It is raised
         // after two unanswered attempts per endpoint, and again after every four further attempts
         // per endpoint.
@@ -590,6 +596,7 @@ impl Peer {
                 self.evidence.note(cx.now, Trouble::PresharedKey);
             }
         })?;
+
         self.timers.response_received(cx.now, round_trip.as_ref().map(|sample| sample.time));
         if let Some(RoundTrip { time, is_exact }) = round_trip {
             self.resets.set_round_trip(time);
@@ -597,6 +604,7 @@ impl Peer {
                 self.round_trip = Some(time);
             }
         }
+
         self.record_transport(cx, &from);
         self.message_received(cx, from, response.len());
         self.path.end_trial(cx.now);
@@ -648,9 +656,11 @@ impl Peer {
         if last.is_some_and(|last| Timers::is_initiation_too_soon(cx.now, last)) {
             return Err(DropReason::UnderLoad);
         }
+
         let mut response = [0; INITIATION_LEN];
         let len = sessions.respond(cx.now, initiation, &mut response)?;
         self.keys.set_last_initiation(cx.now, initiation);
+
         // An initiation long before the rekey is due, or a second one after our response, suggests
         // that our datagrams have not reached the peer.
         let has_missed_us = self.timers.is_handshake_early(cx.now)
@@ -660,12 +670,14 @@ impl Peer {
             self.resend.hold();
             cx.probes.tunnel_interrupted(cx.id);
         }
+
         // Do not roam until data arrives: just after our start, an attacker can replay an old
         // initiation.
         self.message_received(cx, self.path.udp_endpoint().unwrap_or(from), initiation.len());
         self.send_response(cx, from, response.get(..len).unwrap_or_default());
         debug!(peer = %self.public_key, from = %from.address, "handshake initiation answered");
         self.timers.response_sent(cx.now);
+
         if has_missed_us {
             // Send a keepalive to the peer's other endpoints. If one arrives, the peer replies on
             // that path, and we roam to it.
@@ -732,6 +744,7 @@ impl Peer {
         let was_down = self.timers.established(cx.now, at, awaits_response);
         self.evidence.session_established();
         self.copy_detector.session_established();
+
         if was_down || self.resend.is_held() {
             self.up_since = Some(cx.now);
         }
@@ -743,6 +756,7 @@ impl Peer {
             let event = Event::Established { peer: self.public_key, endpoint: endpoint.address };
             cx.events.push_back(event);
         }
+
         while let Some(packet) = self.staged.pop_front() {
             self.send_data(cx, &packet);
         }
@@ -925,6 +939,7 @@ impl Peer {
         // `handle_timeout` also runs when another peer's timer fires, so the reports to all peers
         // come to share one wakeup.
         self.report_early(cx);
+
         while let Some(timer) = self.timers.take_due(cx.now) {
             match timer {
                 Timer::Retry => self.retry(cx),

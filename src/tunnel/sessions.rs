@@ -235,6 +235,7 @@ impl Sessions {
             out.get_mut(..INITIATION_LEN)?.copy_from_slice(&sent.bytes);
             return Some(INITIATION_LEN);
         }
+
         self.update_time(now);
         self.skip_current_slot();
         let TunnResult::WriteToNetwork(initiation) =
@@ -242,6 +243,7 @@ impl Sessions {
         else {
             return None;
         };
+
         self.last_index = message::sender_index(initiation)?;
         self.awaited_index = Some(self.last_index);
         let bytes = initiation.first_chunk().copied()?;
@@ -287,18 +289,21 @@ impl Sessions {
             Some(Message::Response { receiver }) => receiver,
             _ => return Err(DropReason::MalformedMessage),
         };
+
         let confirmation = self.tunn.decapsulate(None, response, out);
         wipe_stack();
         let TunnResult::WriteToNetwork(confirmation) = confirmation else {
             return Err(drop_reason(confirmation, DropReason::InvalidHandshake));
         };
         let len = confirmation.len();
+
         let session = Session::new(index, self.tunn_time, true);
         self.awaited_index.take_if(|awaited_index| *awaited_index == index);
         let mut initiations = self.initiations.iter_mut();
         let answered = initiations.find_map(|slot| slot.take_if(|sent| sent.index == index));
         self.add(session);
         self.switch_to(session);
+
         let round_trip = answered.map(|sent| RoundTrip {
             time: now.saturating_duration_since(sent.at),
             is_exact: !sent.is_retransmitted,
@@ -385,6 +390,7 @@ impl Sessions {
         if now >= session.usable_until {
             return Err(DropReason::SessionExpired);
         }
+
         let counter = message::counter(data).ok_or(DropReason::SessionExpired)?;
         // `Tunn` panics if `out` is too short.
         if out.len() < data.len() {
@@ -399,6 +405,7 @@ impl Sessions {
             TunnResult::Err(WireGuardError::InvalidPacket) => Opened::Malformed,
             other => return Err(drop_reason(other, DropReason::InvalidTag)),
         };
+
         let missing = session.count(counter);
         let session = *session;
         let is_older = self.current.is_some_and(|current| session.at < current.at);

@@ -308,6 +308,7 @@ impl Timers {
             }
         };
         self.set(Timer::Retry, now + delay);
+
         self.attempts = self.attempts.saturating_add(1);
         if self.unanswered_initiations == 0 {
             self.unanswered_since = now;

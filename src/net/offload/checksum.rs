@@ -18,6 +18,7 @@ pub(super) fn sum(bytes: &[u8]) -> u64 {
     }
     let wide = even + odd;
     let mut sum = u64::from(fold(wide as u64)) + (wide >> 64) as u64;
+
     let (words, rest) = rest.as_chunks();
     for word in words {
         sum += u64::from(u32::from_ne_bytes(*word));
@@ -29,6 +30,7 @@ pub(super) fn sum(bytes: &[u8]) -> u64 {
     for byte in rest {
         sum += u64::from(u16::from_ne_bytes([*byte, 0]));
     }
+
     u64::from(u16::from_be(fold(sum)))
 }
 

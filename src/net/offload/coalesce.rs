@@ -106,6 +106,7 @@ impl Joiner {
         let begin = self.used_len;
         self.used_len = (begin + headers.length).min(self.bytes.len());
         let packet = self.bytes.get(begin..self.used_len).unwrap_or_default();
+
         let payload_offset = self
             .offload
             .can_join(headers)
@@ -119,6 +120,7 @@ impl Joiner {
             group.extend(packet, payload_offset, headers);
             return self.parts.push(begin + payload_offset..self.used_len);
         }
+
         self.groups.push(Group {
             headers: *headers,
             begin,
@@ -174,12 +176,14 @@ impl Group {
         let length = headers.length - payload_offset;
         let transport = headers.transport;
         let pair = Pair(packet, first);
+
         let has_same_ip_header = if headers.source.is_ipv4() {
             // Compare every field of the IPv4 header except length, identification and checksum.
             pair.is_equal::<2>(0) && pair.is_equal::<4>(6) && pair.is_equal::<8>(12)
         } else {
             pair.is_equal::<4>(0) && pair.is_equal::<2>(6) && pair.is_equal::<32>(8)
         };
+
         // Compare acknowledgement and data offset, window, urgent pointer and options.
         let continues = headers.protocol == UDP
             || sequence(packet, headers) == self.next_sequence
@@ -188,6 +192,7 @@ impl Group {
                 && pair.is_equal::<2>(transport + 18)
                 && (5..(payload_offset - transport) / 4)
                     .all(|word| pair.is_equal::<4>(transport + 4 * word));
+
         self.can_grow
             && self.packets < MAX_PACKETS
             && length <= self.segment_size
@@ -222,6 +227,7 @@ impl Group {
             ip.get_mut(4..6)?.copy_from_slice(&length.to_be_bytes());
             ip.get(8..)?
         };
+
         // The kernel computes the checksum of each segment, starting from the sum of the
         // pseudo-header.
         let pseudo_header_sum =
@@ -237,6 +243,7 @@ impl Group {
             *rest.get_mut(13)? |= PSH;
         }
         rest.get_mut(csum_offset..csum_offset + 2)?.copy_from_slice(&pseudo_header_sum);
+
         Some(VnetHeader {
             flags: NEEDS_CSUM,
             gso_type,

@@ -54,6 +54,7 @@ impl<'a> Segments<'a> {
         if checksum.is_some_and(|at| read_u16(packet, at).is_none()) {
             return Err(Unusable);
         }
+
         let unsegmented = Self {
             packet,
             protocol: headers.protocol,
@@ -66,6 +67,7 @@ impl<'a> Segments<'a> {
         if offload.gso_type == GSO_NONE {
             return Ok(unsegmented);
         }
+
         let (length, checksum_offset) = match (offload.gso_type & !GSO_ECN, headers.protocol) {
             (GSO_TCPV4, TCP) if headers.source.is_ipv4() => (tcp_header_len(packet, transport), 16),
             (GSO_TCPV6, TCP) if headers.source.is_ipv6() => (tcp_header_len(packet, transport), 16),
@@ -90,6 +92,7 @@ impl<'a> Segments<'a> {
         let payload = rest.get(..self.segment_size).unwrap_or(rest);
         let length = self.payload_offset + payload.len();
         let segment = out.get_mut(..length)?;
+
         // Sum the payload before copying it. A packet that was queued is no longer in the CPU
         // cache, and the additions can run while the CPU waits for memory.
         let checksummed_payload =
@@ -98,6 +101,7 @@ impl<'a> Segments<'a> {
         let (headers, payload_out) = segment.split_at_mut_checked(self.payload_offset)?;
         headers.copy_from_slice(self.packet.get(..self.payload_offset)?);
         payload_out.copy_from_slice(payload);
+
         let is_last = payload.len() == rest.len();
         if !is_last {
             self.consumed_len = Some(begin + self.segment_size);
@@ -105,6 +109,7 @@ impl<'a> Segments<'a> {
         if self.payload_offset > 0 {
             self.write_headers(segment, begin, is_last)?;
         }
+
         if let Some(at) = self.checksum {
             // The kernel has put the sum of the pseudo-header into the checksum field. That sum
             // includes the length of the unsegmented packet, so subtract that length and add this
@@ -143,12 +148,14 @@ impl<'a> Segments<'a> {
         } else {
             write_u16(ip, 4, (length - 40) as u16)?;
         }
+
         if self.protocol == UDP {
             return write_u16(transport, 4, (length - self.transport_offset) as u16);
         }
         let [_, _, _, _, s0, s1, s2, s3, _, _, _, _, _, flags, ..] = transport else { return None };
         let sequence = u32::from_be_bytes([*s0, *s1, *s2, *s3]).wrapping_add(begin as u32);
         [*s0, *s1, *s2, *s3] = sequence.to_be_bytes();
+
         if begin > 0 {
             // The receiver must see CWR only once (RFC 3168 section 6.1.2).
             *flags &= !CWR;

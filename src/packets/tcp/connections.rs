@@ -94,12 +94,14 @@ impl Connections {
             debug!(%error, "cannot wait for a TCP connection");
             return close_receiver;
         }
+
         let deadline = now + framed.timeout();
         self.deadlines.insert((deadline, stream));
         self.open.insert(
             stream,
             Connection { framed, peer, endpoint, deadline, is_full: false, close_sender },
         );
+
         let mut same_peer = self.open.iter().filter(|(_, connection)| connection.peer == peer);
         if let Some((&oldest, _)) = same_peer.next()
             && same_peer.count() >= MAX_PER_PEER

@@ -129,6 +129,7 @@ pub async fn accepted(
             break;
         };
         let Ok(std_socket) = socket.into_std() else { break };
+
         let commands = packets.clone();
         let begin = move |PacketLoop { tcp, device, .. }: &mut PacketLoop, now| {
             let stream = tcp.next_stream();
@@ -139,6 +140,7 @@ pub async fn accepted(
             let end = tcp.add(now, device, peer, (stream, endpoint), std_socket);
             Ok(TcpConnection { packets: commands, stream, end })
         };
+
         match packets.run(begin).await?.map_err(TcpStream::from_std) {
             Ok(connection) => return Ok(Some(connection)),
             Err(Ok(returned_socket)) => socket = returned_socket,

@@ -43,18 +43,21 @@ impl Device {
         let mut ports = self.gossip.iter().flat_map(|gossip| &gossip.ports);
         let is_gossip = ports.any(|port| headers.may_be_udp_to(*port));
         let step = self.gossip_port().and_then(|port| TcpHandshakeStep::of(headers, packet, port));
+
         if is_gossip && self.probes.intercept_egress(id, headers) {
             return None;
         }
         if step.is_some() && self.probes.intercept_ingress(id, headers, packet, &mut self.packets) {
             return None;
         }
+
         let step = step.filter(|step| self.is_between_members(id, headers.source, *step));
         self.has_dialed |= matches!(step, Some(TcpHandshakeStep::Syn(_)));
         if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
             self.member.datagram_sent(now, headers.payload(packet));
             self.probes.gossip_sent(id);
         }
+
         if let Some(port) = self.gossip_port()
             && headers.protocol == ip::TCP
         {
@@ -73,6 +76,7 @@ impl Device {
                 self.track_connection(now, id, headers, packet);
             }
         }
+
         Some(GossipRole { is_gossip, step })
     }
 

@@ -151,6 +151,7 @@ impl Device {
             self.drops.count(DropReason::RoutingLoop);
             return;
         }
+
         let Some(GossipRole { is_gossip, step }) =
             self.inspect_outgoing(now, id, offload, headers, packet)
         else {
@@ -160,12 +161,14 @@ impl Device {
             self.drops.count(DropReason::MalformedPacket);
             return;
         };
+
         let mut segment = std::mem::take(&mut self.segment_buffer);
         let must_mark = must_slow_down && headers.ecn != Ecn::NotCapable;
         if must_slow_down && !must_mark {
             segments.next(&mut segment);
             self.drops.count(DropReason::Backlog);
         }
+
         let mtu = self.mtu;
         self.with_peer(now, id, |peer, cx| {
             while let Some(length) = segments.next(&mut segment) {
@@ -252,6 +255,7 @@ impl Device {
                     self.receive_cookie_reply(now, datagram, receiver)
                 }
             };
+
             if let Err(reason) = result {
                 debug!(from = %from.address, reason = reason.label(), "datagram dropped");
                 self.drops.count(reason);
@@ -276,6 +280,7 @@ impl Device {
         let is_same_session =
             |next: &&[u8]| Message::parse(next) == Some(Message::Data { receiver });
         let mut queries = Vec::new();
+
         self.with_peer(now, id, |peer, cx| {
             // The source of the last packet that was accepted.
             let mut accepted_source = None;
@@ -294,6 +299,7 @@ impl Device {
                         continue;
                     }
                 };
+
                 let Some(headers) = Headers::of(packet) else {
                     count_drop(peer, DropReason::MalformedInner);
                     continue;
@@ -306,11 +312,13 @@ impl Device {
                     continue;
                 }
                 accepted_source = Some(headers.source);
+
                 let mark = headers.ecn.after_tunnel(ecn);
                 if mark != headers.ecn {
                     mark.write(packet);
                 }
                 peer.count_delivered(headers.ecn, ecn);
+
                 if let Some(step) =
                     gossip_port.and_then(|port| TcpHandshakeStep::of(&headers, packet, port))
                 {
@@ -324,6 +332,7 @@ impl Device {
                 {
                     cx.member.segment_received(&headers, packet);
                 }
+
                 // Only a device with gossip handles queries. A bare device delivers them to the TUN
                 // like any other packet.
                 if gossip_port.is_some() && query::is_message(&headers, packet) {
@@ -333,6 +342,7 @@ impl Device {
                 }
             }
         });
+
         for (headers, packet) in queries {
             self.receive_query(now, id, &headers, &packet);
         }
@@ -351,6 +361,7 @@ impl Device {
         self.admit_handshake(now, from, initiation)?;
         let identity = self.identity.as_ref().ok_or(DropReason::UnknownPeer)?;
         let key = identity.initiator(initiation)?;
+
         let Some(id) = self.peers.id_of(&key) else {
             match self.peer_at(from.address) {
                 Some(peer) => peer.record_evidence(now, Trouble::TheirKeyChanged(key)),
@@ -358,6 +369,7 @@ impl Device {
             }
             return Err(DropReason::UnknownPeer);
         };
+
         let mut initiator = None;
         self.with_peer(now, id, |peer, cx| {
             match peer.receive_initiation(cx, &key, from, initiation) {
@@ -413,6 +425,7 @@ impl Device {
     ) -> Result<(), DropReason> {
         let identity = self.identity.as_ref().ok_or(DropReason::InvalidMac)?;
         identity.check_mac1(message)?;
+
         let source = from.address.ip();
         if from.stream.is_some() {
             // The TCP handshake has proved the source address, so no cookie is needed.
@@ -421,10 +434,12 @@ impl Device {
         if self.limiter.check(now, source) == Verdict::Pass {
             return Ok(());
         }
+
         let mut reply = [0; COOKIE_REPLY_LEN];
         if identity.check_mac2(source, message, &mut reply).is_ok() {
             return self.limiter.check_proven(now, source);
         }
+
         self.datagrams.reserve(reply.len()).copy_from_slice(&reply);
         let envelope = Envelope { peer: None, to: from, ecn: Ecn::NotCapable };
         self.datagrams.push(envelope, reply.len());

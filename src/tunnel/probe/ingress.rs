@@ -125,6 +125,7 @@ impl IngressProbe {
             self.result = GossipPort::Dropped;
             self.is_outdated = false;
         }
+
         let syn = Segment {
             from: SocketAddr::new(peer, round.port),
             to: SocketAddr::new(own, port),

@@ -78,6 +78,7 @@ impl Probes {
         packet: &[u8],
     ) {
         self.peer(id).syns.sent(now, last_heard, step, packet);
+
         let flags = || Some(Segment::of(&Headers::of(packet)?, packet)?.flags);
         match step {
             // An outgoing SYN may be the join of an Alertmanager that has just opened its port. The
@@ -198,6 +199,7 @@ impl Probes {
             // A firewall has rejected the probe, which counts as lost.
             return true;
         };
+
         let peer = self.peer(id);
         if peer.ingress.result() == GossipPort::Dropped {
             // The firewall has been opened.

@@ -102,12 +102,14 @@ impl<'a> Message<'a> {
             }
             _ => return None,
         };
+
         packet.extend([kind, 0, 0, 0, 0, 0, 0, 0]);
         packet.extend(MAGIC);
         packet.extend(self.number.to_be_bytes());
         packet.extend(self.about.to_be_bytes());
         packet.extend(u16::try_from(self.payload.len()).ok()?.to_be_bytes());
         packet.extend(self.payload);
+
         if packet.len() > length {
             return None;
         }

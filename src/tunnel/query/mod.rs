@@ -125,6 +125,7 @@ impl Queries {
         if self.received.iter().filter(|request| request.from == id).count() >= MAX_REQUESTS {
             return None;
         }
+
         let must_forward = message.about != 0;
         let request = ReceivedRequest {
             at: cx.now,
@@ -138,6 +139,7 @@ impl Queries {
             is_answered: must_forward,
         };
         self.received.push(request);
+
         let max_len = message::max_payload_len(headers.source, headers.length);
         if must_forward {
             let mut others = cx.peers.keys().filter(|(_, other)| *other != id);
@@ -183,6 +185,7 @@ impl Queries {
     ) -> Option<Outgoing> {
         self.sent.retain(|request| cx.now < request.at + REQUEST_TTL);
         let (source, destination) = overlay_addresses(cx, to)?;
+
         let requester = original.map(|request| request.from);
         let is_duplicate = |sent: &SentRequest| {
             sent.to == to && sent.original.map(|request| request.from) == requester
@@ -190,6 +193,7 @@ impl Queries {
         if requester.is_some() && self.sent.iter().any(is_duplicate) {
             return None;
         }
+
         let limit = original.map_or(cx.mtu, |request| request.length);
         let length = message::packet_len(destination, max_len).min(limit);
         let at = cx.now;
@@ -197,6 +201,7 @@ impl Queries {
         let prefix = about.as_ref().map_or(0, message::key_prefix);
         let message = Message { is_response: false, number, about: prefix, payload };
         let packet = message.to_packet(source, destination, length)?;
+
         self.sent.push(SentRequest { at, to, number, length, about, original, is_answered: false });
         Some(Outgoing { to, packet })
     }
