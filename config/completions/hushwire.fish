@@ -24,7 +24,7 @@ function __fish_hushwire_using_subcommand
     contains -- $cmd[1] $argv
 end
 
-complete -c hushwire -n "__fish_hushwire_needs_command" -s f -l foreground -d 'With NAME: stay in the foreground'
+complete -c hushwire -n "__fish_hushwire_needs_command" -s f -l foreground -d 'Run the bare device in the foreground'
 complete -c hushwire -n "__fish_hushwire_needs_command" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_needs_command" -s V -l version -d 'Print version'
 complete -c hushwire -n "__fish_hushwire_needs_command" -a "up" -d 'Run the tunnel, in the foreground'
@@ -69,7 +69,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l config -d
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l remove -d 'Remove the tables of all interfaces'
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l member -d 'Alertmanager\'s service, or docker:NAME [default: the only Alertmanager here]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l member -d 'With --json: Alertmanager\'s service, or docker:NAME [default: the only Alertmanager here]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l json -d 'Print the state of hushwire, strict and Alertmanager on this machine as JSON'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
@@ -85,8 +85,8 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'The Alertmanagers\' --cluster.label [default: that of the Alertmanager here]' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'Also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts [default: 130, enough for an evaluation interval of up to 2m]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'With --tunnels, --joined or --cluster: the Alertmanagers\' --cluster.label [default: the local Alertmanager\'s]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'With --cluster, also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts. Without a value, that is 130 s, enough for an evaluation interval of up to 2m' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l tunnels -d 'Also wait until all peers of the file are up, and no firewall blocks the gossip port through the tunnel. This needs no Alertmanager, and adds 17 s to the timeout'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l joined -d 'Also wait until the Alertmanager here is in one cluster with all others, moved or not, and each of them answers through the tunnel'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers have settled, reach each other, and have the same silences'
@@ -98,7 +98,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l json -d 'Pr
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The name of this machine, for people and for Alertmanager [default: HOST up to its first dot]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'An overlay address that no other machine has; may be repeated' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'An endpoint in place of those of HOST: UDP, or TCP with `tcp:` before it; may be repeated. Behind NAT, give --name and neither HOST nor an endpoint' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'An endpoint to use instead of HOST; may be repeated. It is UDP, unless `tcp:` precedes it. Behind NAT, give --name and neither HOST nor an endpoint' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out for a live cluster, until all members have moved' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l block-only -d 'Print no `[filter]`, because the configuration file has one'

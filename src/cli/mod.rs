@@ -66,7 +66,7 @@ pub(crate) struct Cli {
     /// interface is deleted.
     #[arg(value_name = "NAME", value_parser = values::interface_name)]
     pub(crate) name: Option<String>,
-    /// With NAME: stay in the foreground
+    /// Run the bare device in the foreground
     #[arg(short, long, requires = "name")]
     pub(crate) foreground: bool,
 }

@@ -60,7 +60,7 @@ pub(crate) struct CheckArgs {
     /// Print the state of hushwire, strict and Alertmanager on this machine as JSON
     #[arg(long)]
     json: bool,
-    /// Alertmanager's service, or docker:NAME [default: the only Alertmanager here]
+    /// With --json: Alertmanager's service, or docker:NAME [default: the only Alertmanager here]
     #[arg(long, value_name = "UNIT", requires = "json")]
     member: Option<String>,
 }

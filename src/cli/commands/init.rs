@@ -53,8 +53,8 @@ Exit codes:
   2  invalid arguments; nothing was changed"
 )]
 pub(crate) struct InitArgs {
-    /// The host name or address at which peers reach this machine, by UDP and by TCP. A port
-    /// may follow it [default: 51820]
+    /// The host name or address at which peers reach this machine, by UDP and by TCP. The
+    /// default port is 51820
     #[arg(value_name = "HOST[:PORT]", value_parser = host, required_unless_present = "name")]
     host: Option<PeerEndpoint>,
     /// The name of this machine, for people and for Alertmanager [default: HOST up to its
@@ -64,8 +64,8 @@ pub(crate) struct InitArgs {
     /// An overlay address that no other machine has; may be repeated
     #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
     pub(crate) address: Vec<IpNet>,
-    /// An endpoint in place of those of HOST: UDP, or TCP with `tcp:` before it; may be
-    /// repeated. Behind NAT, give --name and neither HOST nor an endpoint
+    /// An endpoint to use instead of HOST; may be repeated. It is UDP, unless `tcp:` precedes
+    /// it. Behind NAT, give --name and neither HOST nor an endpoint
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint)]
     pub(crate) endpoint: Vec<String>,
     /// Print no `[filter]`, because the configuration file has one
