@@ -5,3 +5,4 @@ mod completions;
 mod config_errors;
 mod init_site;
 mod manual;
+mod synopses;

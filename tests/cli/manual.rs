@@ -1,8 +1,9 @@
-//! Compares the roff in `config/man/` with the Markdown that it is generated from.
+//! Checks what is generated in `config/man/`: the synopses and options in the Markdown of
+//! hushwire(8), and the roff of both pages.
 //!
-//! The generator is a dependency of this test only, so a build needs no program for it. After a
-//! change of a page or of the version, run `UPDATE_GOLDEN=1 cargo test --test cli manual` and
-//! review `git diff`.
+//! The roff generator is a dependency of this test only, so a build needs no program for it. After
+//! a change of a page, the command line or the version, run
+//! `UPDATE_GOLDEN=1 cargo test --test cli manual` and review `git diff`.
 
 use std::fs;
 use std::path::Path;
@@ -10,6 +11,7 @@ use std::path::Path;
 use pulldown_cmark::{Event, Parser, Tag};
 
 use crate::completions::updates_wanted;
+use crate::synopses;
 
 /// The date in the footer of both pages. Set it for each release.
 const DATE: &str = "2027-01-03";
@@ -19,11 +21,16 @@ const PAGES: [(&str, u8, &str); 2] =
     [("hushwire", 8, "System Administration"), ("hushwire.toml", 5, "File Formats")];
 
 #[test]
-fn manual_pages_match_their_markdown() {
+fn manual_pages_match_their_sources() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("config/man");
     for (name, section, volume) in PAGES {
         let source = format!("{name}.{section}.md");
-        let markdown = fs::read_to_string(directory.join(&source)).unwrap();
+        let mut markdown = fs::read_to_string(directory.join(&source)).unwrap();
+        if name == "hushwire" {
+            markdown = synopses::regenerate(&markdown);
+            assert_generated(&directory.join(&source), &markdown, "the command line");
+        }
+
         let title = format!("# {name}({section})\n");
         let body = markdown.strip_prefix(&title).expect("a page begins with its name");
         let roff = mandown::convert(&without_links(body), name, section);
@@ -34,19 +41,23 @@ fn manual_pages_match_their_markdown() {
             ".\\\" Generated from {source} by tests/cli/manual.rs. Do not edit.\n\
              .TH {name_in_title} {section} {DATE} \"hushwire {version}\" \"{volume}\"\n\
              .nh\n.ad l\n.ss 12 0\n{}",
-            tidy(&roff)
+            lay_out_commands(&tidy(&roff))
         );
-
-        let path = directory.join(format!("{name}.{section}"));
-        if updates_wanted() {
-            fs::write(&path, &made).unwrap();
-        }
-        assert!(
-            fs::read_to_string(&path).unwrap_or_default() == made,
-            "{} does not match {source}; run UPDATE_GOLDEN=1 cargo test --test cli manual",
-            path.display()
-        );
+        assert_generated(&directory.join(format!("{name}.{section}")), &made, &source);
     }
+}
+
+/// Asserts that a file has the text generated from `source`. Rewrites it first, if that is wanted.
+fn assert_generated(path: &Path, text: &str, source: &str) {
+    let is_current = || fs::read_to_string(path).is_ok_and(|recorded| recorded == text);
+    if updates_wanted() && !is_current() {
+        fs::write(path, text).unwrap();
+    }
+    assert!(
+        is_current(),
+        "{} does not match {source}; run UPDATE_GOLDEN=1 cargo test --test cli manual",
+        path.display()
+    );
 }
 
 /// Replaces each link with its text. mandown would add a footnote that `man` cannot follow.
@@ -90,4 +101,26 @@ fn tidy(roff: &str) -> String {
         follows_heading = [".SH", ".SS", ".SB"].contains(&request);
     }
     lines.join("\n") + "\n"
+}
+
+/// Gives each command's synopsis a hanging indent, and makes each option a tagged paragraph.
+fn lay_out_commands(roff: &str) -> String {
+    let lines: Vec<_> = roff.lines().collect();
+    let (mut rest, mut laid_out) = (lines.as_slice(), String::new());
+    while let [first, others @ ..] = rest {
+        let text;
+        (text, rest) = match rest {
+            // mandown writes a hard line break as `.nf` and `.fi`.
+            [".IP \\(bu 4", tag, ".nf", ".fi", rest @ ..] => (format!(".TP 4\n{tag}"), rest),
+            [heading, synopsis, rest @ ..] if heading.starts_with(".SS \"hushwire ") => {
+                // Keep each option on the same line as its value.
+                let synopsis = synopsis.replace("\\fP \\fI", "\\fP\\ \\fI");
+                let synopsis = synopsis.replace("\\fP [\\fI", "\\fP\\ [\\fI");
+                (format!("{heading}\n.HP 4\n{synopsis}"), rest)
+            }
+            _ => (first.to_string(), others),
+        };
+        laid_out += &(text + "\n");
+    }
+    laid_out
 }

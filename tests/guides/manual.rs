@@ -1,8 +1,7 @@
-//! Checks that the manual pages list the commands, options, keys and environment variables of the
-//! program.
+//! Checks that the manual pages list the commands, keys and environment variables of the program.
 //!
-//! These tests read the Markdown. tests/cli/manual.rs generates the roff from it, and
-//! scripts/test.sh checks the format of that (mandoc, man).
+//! These tests read the Markdown. tests/cli/manual.rs generates the options in it and the roff,
+//! and scripts/test.sh checks the format of the roff (mandoc, man).
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -55,20 +54,13 @@ fn terms(text: &str) -> BTreeSet<&str> {
 #[test]
 fn program_manual_is_complete() {
     let command = Arguments::command();
-    let shown: Vec<_> =
-        command.get_subcommands().filter(|command| !command.is_hide_set()).collect();
-    let names = shown.iter().map(|command| command.get_name()).chain(["INTERFACE"]);
+    let shown = command.get_subcommands().filter(|command| !command.is_hide_set());
+    let names = shown.map(|command| command.get_name()).chain(["INTERFACE"]);
     let known: Vec<_> = names.map(|name| format!("hushwire {name}")).collect();
     let known = known.iter().map(String::as_str).collect();
     assert_eq!(subsections(section(PROGRAM, "COMMANDS")), known);
     let reasons = DropReason::ALL.iter().map(|reason| reason.label()).collect();
     assert_eq!(terms(section(PROGRAM, "DROPPED PACKETS")), reasons);
-    for command in shown.into_iter().chain([&command]) {
-        for option in command.get_arguments().filter_map(|argument| argument.get_long()) {
-            let flag = format!("--{option}");
-            assert!(PROGRAM.contains(&flag), "{}: {flag} is missing", command.get_name());
-        }
-    }
 
     let names = environment_variables();
     assert!(["LOG_LEVEL", "MAINPID"].iter().all(|name| names.contains(*name)), "{names:?}");
