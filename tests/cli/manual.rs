@@ -41,7 +41,7 @@ fn manual_pages_match_their_sources() {
             ".\\\" Generated from {source} by tests/cli/manual.rs. Do not edit.\n\
              .TH {name_in_title} {section} {DATE} \"hushwire {version}\" \"{volume}\"\n\
              .nh\n.ad l\n.ss 12 0\n{}",
-            lay_out_commands(&tidy(&roff))
+            fold(&lay_out_commands(&tidy(&roff)))
         );
         assert_generated(&directory.join(format!("{name}.{section}")), &made, &source);
     }
@@ -123,4 +123,28 @@ fn lay_out_commands(roff: &str) -> String {
         laid_out += &(text + "\n");
     }
     laid_out
+}
+
+/// Breaks text lines at 80 bytes, as `mandoc -T lint` asks. This does not change what `man` shows.
+fn fold(roff: &str) -> String {
+    let mut folded = String::new();
+    for line in roff.lines() {
+        // A request or a tag must stay on one line. Tags and synopses begin with a change of font.
+        let is_text = !line.starts_with(['.', '\\']);
+        let mut column = 0;
+        for (index, word) in line.split(' ').enumerate() {
+            // At the start of a line, these characters would begin a request.
+            let can_break = is_text && !word.starts_with("\\.") && !word.starts_with('\'');
+            if index > 0 && can_break && column + word.len() > 80 {
+                folded.push('\n');
+                column = 0;
+            } else if index > 0 {
+                folded.push(' ');
+            }
+            folded += word;
+            column += word.len() + 1;
+        }
+        folded.push('\n');
+    }
+    folded
 }
