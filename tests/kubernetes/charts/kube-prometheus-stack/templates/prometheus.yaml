@@ -1,6 +1,6 @@
 {{- define "pods" }}
 {{- range until (ternary 3 2 .root.Values.live) }}
-  {{- $pod := print "alertmanager-monitoring-kube-prometheus-alertmanager-" . }}
+  {{- $pod := print "alertmanager-" (include "resource" $.root) "-" . }}
   - targets: ["{{ $pod }}.alertmanager-operated:{{ $.port }}"]
     labels: {namespace: {{ $.root.Release.Namespace }}, pod: {{ $pod }}}
 {{- end }}

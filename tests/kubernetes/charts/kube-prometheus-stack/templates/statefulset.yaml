@@ -1,7 +1,9 @@
 {{- $spec := .Values.alertmanager.alertmanagerSpec }}
-{{- $resource := "monitoring-kube-prometheus-alertmanager" }}
+{{- $resource := include "resource" . }}
 {{- $name := print "alertmanager-" $resource }}
 {{- $defaults := dict "name" $name "clusterLabel" (print .Release.Namespace "/" $resource) }}
+{{- /* The real chart shortens the name in the same way. */}}
+{{- define "resource" }}{{ print .Release.Name "-kube-prometheus-stack" | trunc 26 | trimSuffix "-" }}-alertmanager{{ end }}
 {{- define "generated" }}
 {{- $prefix := trimSuffix "/" .routePrefix }}
 {{- $scheme := empty .web | ternary "HTTP" "HTTPS" }}
