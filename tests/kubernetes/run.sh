@@ -9,7 +9,9 @@
 # shellcheck disable=SC2034,SC2154 # lib/ and steps/ share the variables
 set -euo pipefail
 
-readonly MODE=$1 ROOT=$PWD POD=alertmanager-monitoring-kube-prometheus-alertmanager
+readonly MODE=$1 ROOT=$PWD CHARTS=$PWD/tests/kubernetes/charts
+# The stack's release and StatefulSet, as in the guides' examples. Some series call use_other_names.
+stack_release=monitoring POD=alertmanager-monitoring-kube-prometheus-alertmanager
 # Only to detect a hang.
 readonly TIMEOUT=180
 : "${KUBECONFIG:?}"
@@ -94,6 +96,7 @@ main() {
 }
 
 live_stack() {
+  use_other_names
   step 'it pages in plaintext' at live start_live_stack
   step 'no rollout begins without the Secret' at live missing_secret
   step 'it gets hushwire in two rollouts' at live two_rollouts
@@ -137,6 +140,7 @@ later_sites() {
 }
 
 cluster_and_vm() {
+  use_other_names
   on_nodes step 'one more namespace' at single add_site east 3
   on_nodes step 'one cluster gets hushwire, keeps its silence, and pages once' at single one_cluster
   on_nodes step "the check of a VM refuses Debian 12's Alertmanager" at single vm_is_too_old
@@ -146,6 +150,7 @@ cluster_and_vm() {
 }
 
 more_replicas() {
+  use_other_names
   on_nodes step "one replica of the community's chart, without a volume, a shell or /bin/alertmanager" at lone one_replica
   on_nodes step 'it gets our alerts without the operator, and keeps its own' at lone alerts_without_operator
   on_nodes step 'it gets our alerts with the prometheus chart, and keeps its own' at lone alerts_with_prometheus_chart

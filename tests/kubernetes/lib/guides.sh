@@ -18,34 +18,33 @@ pick() {
   guide_block "$1" | sed --null-data 's/\\\n *//g; s/ &&\n/\n/g' | grep --extended-regexp "$2" || fail "$1 has no $2"
 }
 
-# Runs the commands on standard input in a new shell, at the current site, with a deadline for their loops. A list with && must
-# come last, or its failure is ignored.
+# Runs the commands on standard input in a new shell that has loaded the current site's names, with a deadline for their loops.
+# A list with && must come last, or only its last command can fail the block.
 run() {
   local commands
   commands=$(for_site | sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
   [[ -n $commands ]] || fail 'there is nothing to type'
-  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$commands"
+  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$(load_command)"$'\n'"$commands"
 }
 
-# Gives the text on standard input the names and files of the current site, and the stand-ins for the community's charts.
+# Gives the text on standard input the files and host names of the current site, and the stand-ins for the community's charts.
 for_site() {
-  local edits="s/alerting/$site/g; s#prometheus-community/#$ROOT/tests/kubernetes/charts/#; s/[A-Z]*_VERSION/0.0.0/
+  local edits="s#prometheus-community/#$CHARTS/#; s/[A-Z]*_VERSION/0.0.0/
     s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/ hushwire\(-[a-z]*\.yaml\)/ $site\1/g"
   [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
   [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
-  ! has_community_chart || edits+="; s/$POD/alertmanager/"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
   sed "$edits"
 }
 
 # Replaces the stack's upgrade in the commands on standard input, as the guides say for the community's chart.
 for_community_chart() {
-  sed 's#upgrade monitoring \(.*\)/kube-prometheus-stack#upgrade alertmanager \1/alertmanager#'
+  sed 's#upgrade [^ ]* \(.*\)/kube-prometheus-stack#upgrade alertmanager \1/alertmanager#'
 }
 
 # still_waits NAME: expects that the loop of a block does not end on the present pods.
 still_waits() {
-  pick "$1" ^until | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"
+  pick "$1" '&& until ' | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"
 }
 
 # with_helm_3 COMMAND...: uses the oldest supported Helm, in the test clusters.

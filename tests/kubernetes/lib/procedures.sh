@@ -4,8 +4,16 @@
 # Installs the stack without hushwire.
 install_stack() {
   touch "$site-values.yaml"
-  run <<<'helm -n alerting install monitoring prometheus-community/kube-prometheus-stack -f my-values.yaml'
+  h install "$stack_release" "$CHARTS/kube-prometheus-stack" --values "$site-values.yaml"
   rolled_out
+  until_true look_up_names
+}
+
+# Installs the stack with hushwire. Until then, the reader does not know the StatefulSet's name.
+install_new_stack() {
+  write_names "$stack_release" ''
+  guide block:kubernetes-new-stack
+  until_true look_up_names
 }
 
 # Copies the two files, and edits them as the guides say.
@@ -16,7 +24,7 @@ copy_files() {
     sed -i '/^extraArgs/,/cluster.label/d' "$site-sidecar.yaml"
   else
     guide block:kubernetes-copy
-    sed -i "s/west/$site/" "$site-chart.yaml"
+    sed -i "s/west/$site/; s/release: monitoring/release: $stack_release/" "$site-chart.yaml"
   fi
   set_image "$image"
 }
@@ -82,7 +90,7 @@ checks() {
 
 # helm_test_fails TEXT
 helm_test_fails() {
-  if run <<<'helm -n alerting test hushwire'; then fail 'helm test passes'; fi
+  if h test hushwire; then fail 'helm test passes'; fi
   k logs hushwire-test | grep --fixed-strings "$1"
 }
 
@@ -139,7 +147,7 @@ has_silence_of_ours() {
 
 # Omits empty lines, and the empty field that the guard renders. Files before 0.9 leave the port's protocol to the API server.
 stack_manifest() {
-  run <<<'helm -n alerting get manifest monitoring' | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d" -e 's/,"protocol":"TCP"//'
+  h get manifest "$stack_release" | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d" -e 's/,"protocol":"TCP"//'
 }
 
 # Installs a stack with the default of one replica, and with a silence whose comment is the site's name.

@@ -42,6 +42,8 @@ create_site() {
   # This fails for an existing namespace, which the test must not delete.
   k create namespace "$site" >/dev/null
   created+=("$site")
+  # install_stack and install_new_stack look up the stack's names.
+  if has_community_chart; then write_names '' alertmanager; else write_names "$stack_release" ''; fi
 }
 
 # add_site CLUSTER NODE: creates the current site with a receiver, an operator, and a host name that leads to a node.
@@ -66,6 +68,10 @@ k() {
   kubectl --kubeconfig "$work/$site.kubeconfig" --namespace "$site" "$@"
 }
 
+h() {
+  helm --kubeconfig "$work/$site.kubeconfig" --namespace "$site" "$@"
+}
+
 # at SITE COMMAND...
 at() {
   local site=$1
@@ -84,7 +90,7 @@ watch() {
 # Removes Alertmanager, hushwire and the user's values from the current site.
 clear_site() {
   local name
-  for name in $(run <<<'helm -n alerting list --short'); do run <<<"helm -n alerting uninstall $name"; done
+  for name in $(h list --short); do h uninstall "$name"; done
   k delete statefulsets,secrets --field-selector metadata.name!=neighbour
   rm -f "$site-values.yaml"
   k delete configmap/{hushwire,alertmanager} service/alertmanager --ignore-not-found

@@ -40,7 +40,7 @@ network_policies() {
     and ($rules[0].ports | sort) == ($service.spec.ports | map({protocol, port}) | sort)
     and $rules[1].ports == [$pod.spec.containers[].ports[]? | {protocol, port: .containerPort}]'
   guide_block block:kubernetes-own-policy >own-policy.yaml
-  run <<<'helm -n alerting template hushwire config/kubernetes/chart -f hushwire-chart.yaml -f own-policy.yaml --set-file peers.west=west.toml' |
+  h template hushwire config/kubernetes/chart -f spare-chart.yaml -f own-policy.yaml --set-file peers.spare=spare.toml |
     to_json | jq --slurp --exit-status 'INDEX(.kind) | .Pod.metadata.labels as $test |
       .NetworkPolicy.spec.ingress[] | select(any(.ports[]; .port == 9093)) | any(.from[].podSelector.matchLabels; inside($test))'
 }

@@ -82,7 +82,7 @@ runbooks() {
 
 # runbook NAME
 runbook() {
-  guide_block "$1" | sed "s/POD/$POD-0/" | run
+  guide_block "$1" | sed "s/POD/$POD-0/" | in_namespace | run
 }
 
 # container POD NAME FIELD

@@ -14,6 +14,7 @@ two_commits() {
   sed /hushwire-sidecar/d "$examples/monitoring.yaml" >$REPOSITORY/apps/monitoring.yaml
   "sync_$1" monitoring
   rolled_out
+  write_names '' "$POD"
 
   guide block:kubernetes-keys
   guide block:kubernetes-gitops-copy
@@ -88,6 +89,7 @@ two_clusters() {
   "first_commit_$1"
   "add_east_$1"
   for site in west east; do
+    write_names '' "$POD"
     commit_stack "$1"
     sync_chart "$1"
     guide block:kubernetes-gitops-ready
@@ -167,7 +169,7 @@ readonly STACK=("$ROOT/tests/kubernetes/charts/kube-prometheus-stack" --set prom
 # sync_argocd APPLICATION: renders each source without a look at the cluster, and applies the result.
 sync_argocd() {
   local application source path chart options
-  application=$(for_site <"$REPOSITORY/apps/$1.yaml" | to_json)
+  application=$(in_namespace <"$REPOSITORY/apps/$1.yaml" | for_site | to_json)
   jq --exit-status '.spec.syncPolicy.managedNamespaceMetadata == null' <<<"$application" || fail "Argo CD would delete the namespace's labels"
   jq --compact-output '.spec.sources[] | select(.ref | not)' <<<"$application" | while read -r source; do
     echo ---
@@ -190,7 +192,7 @@ sync_argocd() {
 # sync_flux RELEASE: builds the kustomization, applies its Secret, and runs Helm with valuesFrom and then values.
 sync_flux() {
   local release name path chart=("${STACK[@]}") options=()
-  for_site <$REPOSITORY/apps/monitoring.yaml | to_json >objects.json
+  in_namespace <$REPOSITORY/apps/monitoring.yaml | for_site | to_json >objects.json
   if [[ -d $REPOSITORY/hushwire ]]; then
     build_kustomization >>objects.json
     object Secret hushwire | k apply --filename -
@@ -203,8 +205,7 @@ sync_flux() {
   done
   path=$(jq --raw-output .spec.chart.spec.chart <<<"$release")
   [[ $path == kube-prometheus-stack ]] || chart=("$REPOSITORY/$path")
-  jq .spec.values <<<"$release" |
-    helm --kubeconfig "$work/$site.kubeconfig" --namespace "$site" upgrade --install "$1" "${chart[@]}" "${options[@]}" --values -
+  jq .spec.values <<<"$release" | h upgrade --install "$1" "${chart[@]}" "${options[@]}" --values -
 }
 
 # Builds the site's own directory if it has one, or else hushwire's.
@@ -213,7 +214,7 @@ build_kustomization() {
   rm -rf checkout
   cp -r $REPOSITORY checkout
   [[ -d $directory ]] || directory=checkout/hushwire
-  for file in hushwire/{hushwire,kustomization}.yaml; do for_site <"$REPOSITORY/$file" >"checkout/$file"; done
+  for file in hushwire/{hushwire,kustomization}.yaml; do in_namespace <"$REPOSITORY/$file" | for_site >"checkout/$file"; done
   SOPS_AGE_KEY_FILE=$site-age.key sops decrypt --in-place "$directory/keys.yaml"
   kubectl kustomize "$directory" | to_json
 }

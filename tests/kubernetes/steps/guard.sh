@@ -56,7 +56,7 @@ guard_looks_up() {
 
   guard_refuses 'Secret spare/renamed is missing' 's/secret: {name: hushwire/secret: {name: renamed/'
   guard_accepts --set hushwire.skipLookup=true >/dev/null
-  run <<<'helm -n alerting template prometheus-community/kube-prometheus-stack -f ours.yaml' >/dev/null
+  h template "$CHARTS/kube-prometheus-stack" -f ours.yaml >/dev/null
   k create secret generic renamed --from-file spare
   guard_accepts >/dev/null
 

@@ -6,7 +6,7 @@ migration() {
   local silence
   allow_plaintext
   echo 'replicaCount: 2' >solo-values.yaml
-  run <<<'helm -n alerting install alertmanager prometheus-community/alertmanager -f my-values.yaml'
+  h install alertmanager "$CHARTS/alertmanager" --values solo-values.yaml
   rolled_out
   until_true each has_members 2
   add_silence alertmanager-0 'before the migration'
@@ -16,6 +16,7 @@ migration() {
   install_chart
   set_strict false
   set_migrate listen
+  fails 'AM_RELEASE: parameter null' guide block:kubernetes-migration-listen
   guide block:kubernetes-community-rollout
   until_true each has_members 2
   until_true each has_silence
@@ -56,7 +57,7 @@ start_live_stack() {
 
 missing_secret() {
   fails 'Secret live/hushwire is missing' guide block:kubernetes-migration-listen
-  run <<<'helm -n alerting history monitoring --output json' | jq --exit-status 'length == 1'
+  h history "$stack_release" --output json | jq --exit-status 'length == 1'
 }
 
 # The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.

@@ -3,9 +3,9 @@
 
 key_rotation() {
   local before revision
-  before=$(everywhere disruptions) revision=$(run <<<'helm -n alerting status hushwire --output json' | jq .version)
+  before=$(everywhere disruptions) revision=$(h status hushwire --output json | jq .version)
   rotate_keys deliver_peers
-  run <<<"helm -n alerting rollback hushwire $revision"
+  h rollback hushwire "$revision"
   until_true each status_has '.configuration.reload_successful | not'
   guide block:kubernetes-update-chart-of-sites
   until_true each status_has .configuration.reload_successful

@@ -22,7 +22,7 @@ service_ports() {
     PATH=$2 change_ports "$change" guide block:kubernetes-update-chart "$(PATH=$2 port_option)"
     has_ports_of_release
   done
-  run <<<'helm -n alerting uninstall hushwire'
+  h uninstall hushwire
 }
 
 service_ports_with_helm_3() {
@@ -49,7 +49,7 @@ plain_upgrades() {
   helm_test_fails 'hushwire-solo-0 lacks the port 31840/'
   guide block:kubernetes-update-chart "$(port_option)"
   has_ports_of_release
-  run <<<'helm -n alerting uninstall hushwire'
+  h uninstall hushwire
 }
 
 # change_ports CHANGE COMMAND...: writes a change to the site's files, and runs a command.
@@ -62,7 +62,7 @@ change_ports() {
 }
 
 has_ports_of_release() {
-  run <<<'helm -n alerting get manifest hushwire >rendered.yaml'
+  h get manifest hushwire >rendered.yaml
   has_ports rendered.yaml
 }
 

@@ -40,7 +40,7 @@ alerts_without_operator() {
     guide_block block:kubernetes-rule-entry
     printf 'scrape_configs:\n  - %s\n' "$OWN_JOB"
     guide_block block:kubernetes-scrape
-  } | for_site | values_to_json | start_prometheus prometheus-plain own.yml,hushwire.yml
+  } | in_namespace | values_to_json | start_prometheus prometheus-plain own.yml,hushwire.yml
   until_true has_series prometheus-plain hushwire:alertmanager_members
   if check_alerts prometheus-plain; then fail 'the check passes without the metrics'; fi
   edit chart "$(guide_block block:kubernetes-metrics-values)"
@@ -52,7 +52,7 @@ alerts_without_operator() {
 
 alerts_with_prometheus_chart() {
   sed '1,/^groups:/d; s/^/    /' hushwire.yml >groups.yaml
-  guide_block block:kubernetes-scrape | for_site >jobs.yaml
+  guide_block block:kubernetes-scrape | in_namespace >jobs.yaml
   guide_block block:kubernetes-prometheus-values | sed "
     s/# Your own groups.*/- $OWN_GROUP/
     s/# Your own extra jobs.*/- $OWN_JOB/
@@ -75,7 +75,7 @@ alerts_with_operator() {
   edit chart "$(guide_block block:kubernetes-operator-values)"
   guide block:kubernetes-update-chart
   [[ $(k get configmap hushwire --output 'jsonpath={.data}') == "$before" ]] || fail 'the two recipes give different files'
-  guide_block block:kubernetes-members-monitor | for_site | k apply --filename -
+  guide_block block:kubernetes-members-monitor | in_namespace | k apply --filename -
   generated_rules | jq '.groups += [{name: "ticks", interval: "10s", rules: [
     {record: "tick", expr: "count_values(\"tick\", floor(vector(time())))"},
     {alert: "Tick", expr: "last_over_time(tick[1h])"}, {alert: "silenced", expr: "vector(1)"}]}]' >generated.yml
@@ -122,7 +122,7 @@ is_empty() {
 # The pods never learn of the peer, and then the selector finds no pod. This chart has no guard that would stop the upgrade.
 failed_wait_stops_upgrade() {
   local before change status
-  before=$(run <<<'helm -n alerting history alertmanager')
+  before=$(h history alertmanager)
   edit values 'replicaCount: 3'
   for change in '124 s/timeout 300/timeout 10/' '1 s/hushwire=member/hushwire=none/'; do
     status=0
@@ -130,7 +130,7 @@ failed_wait_stops_upgrade() {
     { echo 'set +e +o pipefail' && guide_block block:kubernetes-add-replica; } | for_community_chart | sed "${change#* }" | run || status=$?
     [[ $status == "${change%% *}" ]] || fail "status $status after ${change#* }"
   done
-  [[ $(run <<<'helm -n alerting history alertmanager') == "$before" ]] || fail 'the release was upgraded'
+  [[ $(h history alertmanager) == "$before" ]] || fail 'the release was upgraded'
 }
 
 three_replicas() {
@@ -217,7 +217,7 @@ stack_gets_three_replicas() {
   edit_spec "$ON_SLOW_NODE, image: {tag: vendor}"
   copy_files
   init_replicas 1
-  guide block:kubernetes-new-stack
+  install_new_stack
   guide block:kubernetes-rollout
   guide_part block:kubernetes-check 'wait '
   add_silence "$POD-0" 'of one replica'

@@ -37,7 +37,7 @@ has_metrics() {
 
 # notes RELEASE: runs the checks that the chart has printed.
 notes() {
-  run <<<"helm -n alerting get notes $1" | grep -E '^  (helm|kubectl .* exec) ' | run
+  h get notes "$1" | grep -E '^  (helm|kubectl .* exec) ' | run
 }
 
 has_three_endpoints() {
@@ -46,7 +46,7 @@ has_three_endpoints() {
 }
 
 start_plain_manifest() {
-  sed "s/alerting/$site/" config/pod/kubernetes/alertmanager.yaml >manifest.yaml
+  in_namespace <config/pod/kubernetes/alertmanager.yaml >manifest.yaml
   k apply --filename manifest.yaml
 }
 

@@ -72,7 +72,7 @@ second_site() {
   (($# == 0)) || edit_spec "clusterLabel: $1"
   guide block:kubernetes-silence-sidecars
   guide block:kubernetes-export
-  at west guide block:kubernetes-import-ahead
+  import_into_west
   add_sidecars_for_two_sites
   check_result
   at west check_result
@@ -80,6 +80,12 @@ second_site() {
   until_true everywhere sees 4
   until_true everywhere has_only_silences west east
   [[ $(at west pod_ids && at west each config_hash) == "$before" ]] || fail 'west has changed'
+}
+
+# The file of east is loaded, and its kubeconfig lacks the other context.
+import_into_west() {
+  guide_block block:kubernetes-import-ahead |
+    sed "s#WEST_CONTEXT#west --kubeconfig $work/west.kubeconfig#; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
 }
 
 new_sites_page_once() {

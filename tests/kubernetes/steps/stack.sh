@@ -7,7 +7,7 @@ new_stack() {
   copy_files
   guide block:kubernetes-keys
   guide block:kubernetes-pull-secret
-  guide block:kubernetes-new-stack
+  install_new_stack
   check_result
   until_true each sees 2
   until_true is_healthy

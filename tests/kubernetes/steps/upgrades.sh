@@ -15,7 +15,7 @@ cluster_of_last_release() {
 # guide_of_last_release NAME...: types blocks of the last release, with its files.
 guide_of_last_release() {
   local name guides_root=$OLD_RELEASES/$LAST_RELEASE
-  for name; do guide_block "$name"; done | sed "s#config/kubernetes#$guides_root/&#" | run
+  for name; do guide_block "$name"; done | sed "s#config/kubernetes#$guides_root/&#" | in_namespace | run
 }
 
 upgrade_from_last_release() {
@@ -32,7 +32,7 @@ upgrade_from_last_release() {
 
 # Prints the objects of both releases and what the sidecars have loaded, without our version, the rules and the dashboard.
 settings() {
-  run <<<'helm -n alerting get manifest hushwire' | to_json |
+  h get manifest hushwire | to_json |
     jq 'del(.metadata.labels["app.kubernetes.io/version"], .spec.groups, .data["hushwire.json"])'
   stack_manifest | sed 's/"image":"hushwire:[^"]*"//g'
   each config_hash
@@ -181,18 +181,19 @@ rollout_of_0_9() {
   wait_of "$2"
 }
 
-# old_block RELEASE SECTION NUMBER: prints a shell block of an earlier release's guides, which have no names.
+# old_block RELEASE SECTION NUMBER: prints a shell block of an earlier release's guides, which have no names, with the
+# current site's namespace.
 old_block() {
   find "$1/config/kubernetes" -name README.md -exec awk -v section="## $2" -v number="$3" '
     /^## / { in_section = $0 == section }
     /^ *```$/ { in_block = 0 }
     in_block { print; found = 1 }
     in_section && /^ *```sh$/ && ++count == number { in_block = 1 }
-    END { exit !found }' {} + || fail "$1 has no block $3 in \"$2\""
+    END { exit !found }' {} + | in_namespace || fail "$1 has no block $3 in \"$2\""
 }
 
 # Runs commands of an earlier guide with the function of 0.6, for the chart in $1.
 run_old() {
-  sed "s/alerting/$site/" "$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
+  in_namespace <"$ROOT/config/kubernetes/namespace.yaml" >config/kubernetes/namespace.yaml
   { old_block "$OLD_RELEASES/0.6" 'Before you start' 2 && cat; } | sed "s#config/kubernetes/chart#$1#" | run
 }
