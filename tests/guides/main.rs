@@ -8,5 +8,6 @@ mod installer;
 mod manual;
 #[path = "../support/manual.rs"]
 mod manual_pages;
+mod paste;
 mod readme;
 mod shell;
