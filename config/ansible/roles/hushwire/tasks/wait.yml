@@ -11,7 +11,8 @@
       ansible.builtin.command:
         argv: [hushwire, check, --json, "--member={{ _hushwire_target }}"]
       register: _hushwire_start
-      until: _hushwire_start.rc == 0 and (_hushwire_start.stdout | from_json).member.state != 'none'
+      # A failed check may have waited for a minute itself, so it is not repeated.
+      until: _hushwire_start.rc != 0 or (_hushwire_start.stdout | from_json).member.state != 'none'
       retries: 30
       delay: 2
       changed_when: false
