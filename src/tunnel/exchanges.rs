@@ -58,6 +58,8 @@ impl Exchanges {
     }
 
     /// Returns true if the member is seen to exchange its state every 5 s or more often.
+    ///
+    /// `as_of` is when the peer was last heard, so that an outage does not age the evidence.
     pub(super) fn are_frequent(&self, as_of: Instant) -> bool {
         self.last_short_pause.is_some_and(|at| as_of < at + EVIDENCE_TTL)
     }

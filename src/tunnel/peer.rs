@@ -296,7 +296,7 @@ impl Peer {
         let Received { opened, missing, is_older, is_newer } = self.decrypt(cx, data)?;
         let is_keepalive = opened == Opened::Keepalive;
 
-        // Fast path: the previous packet has done all that follows.
+        // Fast path: the steps below have just run for the previous packet.
         let is_next_in_session = missing == 0 && !is_older && !is_newer;
         if follows_packet && is_next_in_session && !is_keepalive {
             self.counters.rx_bytes += data.len() as u64;
@@ -382,7 +382,7 @@ impl Peer {
         }
     }
 
-    /// Counts a gap in the peer's counters, or with -1 a late datagram that fills one.
+    /// Counts a gap in the peer's counters. A `gap` of -1 is a late datagram that fills one.
     ///
     /// Returns the change in the number of missing datagrams.
     fn count_losses(&mut self, now: Instant, gap: i64) -> i64 {
