@@ -18,7 +18,7 @@ const KEEP_COMMENT: &str = "  # keep this in a rollback";
 /// The comment on that volume's `name`. Compose warns at each deploy that it has not created the
 /// volume, and its advice would keep Prometheus down too.
 const NAME_COMMENT: &str =
-    "    # This name is this machine's own. On another, it gives an empty volume.
+    "    # This name is this machine's own: elsewhere, it gives an empty volume.
     # Ignore Compose's advice to make the volume `external`: once it is
     # deleted, as by a prune, Compose would then start no service at all.
 ";
@@ -269,7 +269,7 @@ services:
       - alertmanager-storage:/alertmanager  # keep this in a rollback
 volumes:
   alertmanager-storage:  # keep this in a rollback
-    # This name is this machine's own. On another, it gives an empty volume.
+    # This name is this machine's own: elsewhere, it gives an empty volume.
     # Ignore Compose's advice to make the volume `external`: once it is
     # deleted, as by a prune, Compose would then start no service at all.
     name: "1e5"
