@@ -113,7 +113,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand genkey" -s h -l help -
 complete -c hushwire -n "__fish_hushwire_using_subcommand pubkey" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand genpsk" -l out -d 'Write the key to this new file, with mode 0600, instead of printing it' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand genpsk" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l name -d 'The name of this machine in the configuration' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l name -d 'The name of this machine in the configuration [default: what hushwire has published in its state directory]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l state-directory -d 'hushwire\'s state directory [default: /var/lib/hushwire]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l wait -d 'How long to wait for the overlay address before starting without it' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l migrate -d 'Temporarily keep plaintext gossip, while a live cluster migrates' -r -f -a "listen\t'Step 1: accept gossip from the overlay too'

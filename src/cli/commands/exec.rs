@@ -47,11 +47,11 @@ pub(crate) struct ExecArgs {
     /// Print the command instead of running it
     #[arg(long)]
     dry_run: bool,
-    /// The name of this machine in the configuration
+    /// The name of this machine in the configuration [default: what hushwire has published in its
+    /// state directory]
     ///
-    /// By default, the launcher uses what hushwire has published in its state directory.
-    /// Without that, it finds this machine in the configuration by its overlay address or
-    /// its host name.
+    /// If nothing is published, the launcher finds this machine in the configuration by its
+    /// overlay address or its host name.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Replace the value of --cluster.peer-name with this machine's name
