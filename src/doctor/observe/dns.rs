@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::process::resolver::{self, Question};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for a killed lookup. One that hangs in the kernel may never exit.
+/// How long to wait for a killed lookup, which may hang in the kernel and never exit.
 const REAP_TIMEOUT_MS: u32 = 200;
 
 /// Returns the addresses of an endpoint, at least one. This uses the same resolver as the daemon,
