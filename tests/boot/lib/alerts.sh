@@ -111,13 +111,22 @@ may_repeat_pages() {
 }
 
 # may_repeat_last_page COMMAND...: runs a function that stops this machine's member, and returns before a new one has settled.
-# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets only that one repeat.
+# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets that one repeat.
 may_repeat_last_page() {
   local earlier
   earlier=$(wc --lines <"$work/alerts")
   "$@"
   awk -v earlier="$earlier" -v host="${HOSTS[machine]}" 'NR > earlier && $2 == host { last = $0 } END { print last }' "$work/alerts" |
     alert_names >>"$work/due"
+  ((${#leaders[@]} < 3)) || may_repeat_next_page
+}
+
+# The first member's leave reaches the others milliseconds apart, with or without hushwire. If an alert is due in between, the
+# third member has already moved up, and the second hasn't, so both page it 15 s later. That can only be the alert which follows
+# the stopped member's last page.
+may_repeat_next_page() {
+  awk -v host="${HOSTS[machine]}" '$2 == host' "$work/alerts" | alert_names | sed -n 's/^fired//p' | sort --numeric-sort |
+    awk 'END { if (NR) print "fired" $1 + 1 }' >>"$work/due"
 }
 
 # Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
