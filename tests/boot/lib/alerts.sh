@@ -111,7 +111,8 @@ may_repeat_pages() {
 }
 
 # may_repeat_last_page COMMAND...: runs a function that stops this machine's member, and returns before a new one has settled.
-# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets that one repeat.
+# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets that one repeat and,
+# with three or more members, the next one too.
 may_repeat_last_page() {
   local earlier
   earlier=$(wc --lines <"$work/alerts")
@@ -121,9 +122,9 @@ may_repeat_last_page() {
   ((${#leaders[@]} < 3)) || may_repeat_next_page
 }
 
-# The first member's leave reaches the others milliseconds apart, with or without hushwire. If an alert is due in between, the
-# third member has already moved up, and the second hasn't, so both page it 15 s later. That can only be the alert which follows
-# the stopped member's last page.
+# Lets the alert after this machine's last page repeat. The first member's leave reaches the others milliseconds apart, with or
+# without hushwire. If an alert is due in between, the third member can already be second while the second is not yet first,
+# so both page it 15 s later.
 may_repeat_next_page() {
   awk -v host="${HOSTS[machine]}" '$2 == host' "$work/alerts" | alert_names | sed -n 's/^fired//p' | sort --numeric-sort |
     awk 'END { if (NR) print "fired" $1 + 1 }' >>"$work/due"
