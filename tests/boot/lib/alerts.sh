@@ -41,6 +41,7 @@ start_alerts() {
   on_each gets_silence earlier
   first_alert=$((EPOCHSECONDS + 5))
   : >"$work/due"
+  : >"$work/due-at-leave"
   for file in "${rule_files[@]}"; do
     {
       echo 'groups: [{name: test, rules: ['
@@ -111,23 +112,33 @@ may_repeat_pages() {
 }
 
 # may_repeat_last_page COMMAND...: runs a function that stops this machine's member, and returns before a new one has settled.
-# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets that one repeat and,
-# with three or more members, the next one too.
+# If that member pages meanwhile, its last page can be in flight at its stop. nothing_is_lost lets that one repeat.
+# With three or more members, the next alert can be due at the leave; see paged_together.
 may_repeat_last_page() {
   local earlier
   earlier=$(wc --lines <"$work/alerts")
   "$@"
   awk -v earlier="$earlier" -v host="${HOSTS[machine]}" 'NR > earlier && $2 == host { last = $0 } END { print last }' "$work/alerts" |
     alert_names >>"$work/due"
-  ((${#leaders[@]} < 3)) || may_repeat_next_page
+  ((${#leaders[@]} < 3)) || alert_after_last_page >>"$work/due-at-leave"
 }
 
-# Lets the alert after this machine's last page repeat. The first member's leave reaches the others milliseconds apart, with or
-# without hushwire. If an alert is due in between, the third member can already be second while the second is not yet first,
-# so both page it 15 s later.
-may_repeat_next_page() {
+alert_after_last_page() {
   awk -v host="${HOSTS[machine]}" '$2 == host' "$work/alerts" | alert_names | sed -n 's/^fired//p' | sort --numeric-sort |
-    awk 'END { if (NR) print "fired" $1 + 1 }' >>"$work/due"
+    awk 'END { if (NR) print "fired" $1 + 1 }'
+}
+
+# paged_together <ALERTS: prints those that two members paged once each, within half the peer timeout.
+# The first member's leave reaches the others milliseconds apart, with or without hushwire. If an alert is due in between, the
+# third member can already be second while the second is not yet first, so both page it 15 s later. Lost gossip would put
+# a whole peer timeout between the two pages.
+paged_together() {
+  local alert
+  while read -r alert; do
+    awk -v name="$alert" '
+      index($0, "\"" name "\"") { split($1, time, ":"); at[++count] = time[1] * 3600 + time[2] * 60 + time[3]; from[count] = $2 }
+      END { if (count == 2 && from[1] != from[2] && (at[2] - at[1] + 86400) % 86400 < 8) print name }' "$work/alerts"
+  done
 }
 
 # Waits for all alerts up to now. A restarted member could repeat them after Prometheus's next resend, and the peer timeout.
@@ -137,6 +148,7 @@ nothing_is_lost() {
   ((last < MAX_ALERTS)) || fail 'the alerts have ended too early'
   until_true 150 are_paged "$last" || fail "not paged: $(unpaged "$last" | xargs)"
   sleep 75
+  paged_together <"$work/due-at-leave" >>"$work/due"
   twice=$(pages | uniq --repeated | comm -23 - <(sort "$work/due") | xargs)
   [[ -z $twice ]] || fail "paged twice: $twice; the first at $(senders "${twice%% *}")"
   on_each gets_silence earlier
