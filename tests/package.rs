@@ -360,7 +360,9 @@ fn early_reload_does_not_kill_an_attached_unit() {
         ("/etc/start /run/alertmanager", "trapped\nalive\n"),
         ("$ROOT/bin/launcher a b", "trapped\nalive\n"),
     ] {
-        let output = root.run(&format!("sh /etc/systemd/hushwire/launch a {command}; :"), &[], "");
+        // Under `nohup`, the test itself inherits an ignored signal.
+        let launch = "env --default-signal=HUP sh /etc/systemd/hushwire/launch";
+        let output = root.run(&format!("{launch} a {command}; :"), &[], "");
         assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{command}: {output:?}");
     }
 }
