@@ -117,10 +117,19 @@ may_repeat_pages() {
 may_repeat_last_page() {
   local earlier
   earlier=$(wc --lines <"$work/alerts")
+  # In a rollback, a page from just before the stop can be lost too, as config/migration/README.md says. Here that is one
+  # from the last second, because the members still redial old addresses, and exchange their state each time.
+  if gossips_to_outside; then sleep 1; fi
   "$@"
   awk -v earlier="$earlier" -v host="${HOSTS[machine]}" 'NR > earlier && $2 == host { last = $0 } END { print last }' "$work/alerts" |
     alert_names >>"$work/due"
   ((${#leaders[@]} < 3)) || alert_after_last_page >>"$work/due-at-leave"
+}
+
+# Returns true if this machine's member is on the overlay, and lists one that is not.
+gossips_to_outside() {
+  api /api/v2/status | jq --exit-status '.cluster | .name as $own | .peers | map(.on_overlay = (.address | startswith("10.99.")))
+    | any(.name == $own and .on_overlay) and any(.on_overlay | not)' >/dev/null
 }
 
 alert_after_last_page() {
@@ -129,7 +138,7 @@ alert_after_last_page() {
 }
 
 # paged_together <ALERTS: prints those that two members paged once each, within half the peer timeout.
-# The first member's leave reaches the others milliseconds apart, with or without hushwire. If an alert is due in between, the
+# The first member's leave reaches the others a moment apart, with or without hushwire. If an alert is due in between, the
 # third member can already be second while the second is not yet first, so both page it 15 s later. Lost gossip would put
 # a whole peer timeout between the two pages.
 paged_together() {
