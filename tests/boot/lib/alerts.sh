@@ -117,19 +117,10 @@ may_repeat_pages() {
 may_repeat_last_page() {
   local earlier
   earlier=$(wc --lines <"$work/alerts")
-  # In a rollback, a page from just before the stop can be lost too, as config/migration/README.md says. Here that is one
-  # from the last second, because the members still redial old addresses, and exchange their state each time.
-  if gossips_to_outside; then sleep 1; fi
   "$@"
   awk -v earlier="$earlier" -v host="${HOSTS[machine]}" 'NR > earlier && $2 == host { last = $0 } END { print last }' "$work/alerts" |
     alert_names >>"$work/due"
   ((${#leaders[@]} < 3)) || alert_after_last_page >>"$work/due-at-leave"
-}
-
-# Returns true if this machine's member is on the overlay, and lists one that is not.
-gossips_to_outside() {
-  api /api/v2/status | jq --exit-status '.cluster | .name as $own | .peers | map(.on_overlay = (.address | startswith("10.99.")))
-    | any(.name == $own and .on_overlay) and any(.on_overlay | not)' >/dev/null
 }
 
 alert_after_last_page() {
