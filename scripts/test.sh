@@ -103,6 +103,7 @@ readonly SLOW=(rekey silences_made_in_an_outage)
 # Tests of tests/machines, and what they need that the user namespace of an ordinary user lacks.
 declare -rA ROOT_ONLY=(
   [launch::run::]='a second user id'
+  [daemon::readme::]='a second user id'
   [start_by_hand_names_the_service_that_owns_its_directory]='a second user id'
   [gossip_passes_firewalld_with_the_zone_of_the_package]='a second user id, for D-Bus'
   [gossip_passes_ufw_with_the_rules_of_the_readme]='the rules in /etc/ufw, which only root can read'

@@ -1,6 +1,7 @@
 //! Types the README's "Try the tunnel alone" on two machines.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
@@ -8,28 +9,37 @@ use nix::sys::signal::Signal;
 use crate::support::guides::block;
 use crate::support::lab::Lab;
 use crate::support::machine::Machine;
-use crate::support::process::{Process, succeed};
+use crate::support::process::{Process, finish, succeed};
 use crate::support::tunnel::HUSHWIRE;
 use crate::support::{Scratch, seconds, wait_for};
 
-/// A root shell on a machine, in a directory that has only the binary.
+/// The user who owns the home.
+const USER: u32 = 1000;
+
+/// A root shell on a machine, in `~/trial` of another user. That directory has only the binary.
 struct Terminal<'lab> {
     machine: &'lab Machine,
-    directory: Scratch,
+    home: Scratch,
 }
 
 impl<'lab> Terminal<'lab> {
     fn open(machine: &'lab Machine) -> Self {
         // The reader has no `$STATE_DIRECTORY`, so the state goes to /var/lib/hushwire.
         machine.run("mount", &["-t", "tmpfs", "-o", "mode=755", "state", "/var/lib"]);
-        let terminal = Self { machine, directory: Scratch::new("trial") };
-        terminal.type_in(&format!("cp '{HUSHWIRE}' ."));
+        let terminal = Self { machine, home: Scratch::new("home") };
+        fs::create_dir(terminal.directory()).unwrap();
+        terminal.type_in(&format!("chown {USER} . .. && chmod 700 .. && cp '{HUSHWIRE}' ."));
         terminal
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.home.path().join("trial")
     }
 
     fn shell(&self, commands: &str) -> Command {
         let mut shell = self.machine.command("sh");
-        shell.args(["-ec", &format!("cd \"$0\"; {commands}")]).arg(self.directory.path());
+        // As in a terminal, a failed command does not stop the next one.
+        shell.args(["-c", &format!("cd \"$0\" || exit; {commands}")]).arg(self.directory());
         shell.env_remove("STATE_DIRECTORY");
         shell
     }
@@ -37,6 +47,14 @@ impl<'lab> Terminal<'lab> {
     #[track_caller]
     fn type_in(&self, commands: &str) -> String {
         succeed(&mut self.shell(commands))
+    }
+
+    /// Returns the error of commands that must fail, on one line.
+    #[track_caller]
+    fn type_failing(&self, commands: &str) -> String {
+        let output = finish(&mut self.shell(commands));
+        assert!(!output.status.success(), "{commands} succeeds");
+        String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -56,7 +74,7 @@ fn tunnel_alone_carries_a_ping_and_leaves_nothing() {
     let terminals = [1, 2].map(|number| Terminal::open(lab.machine(number)));
     let file = with_keys(terminals.each_ref().map(|it| it.type_in(&block("block:alone-keys"))));
     let tunnels = terminals.each_ref().map(|terminal| {
-        fs::write(terminal.directory.path().join("hushwire.toml"), &file).unwrap();
+        fs::write(terminal.directory().join("hushwire.toml"), &file).unwrap();
         let up = format!("exec {}", block("block:alone-up"));
         Process::start("hushwire up", &mut terminal.shell(&up))
     });
@@ -66,6 +84,14 @@ fn tunnel_alone_carries_a_ping_and_leaves_nothing() {
     }
     terminals[0].type_in(&block("block:alone-ping"));
 
+    // Step 5, pasted before Ctrl-C, must leave the files that the next commands need.
+    terminals[0].type_failing(&block("block:alone-remove"));
+    terminals[0].type_in("test -d /var/lib/hushwire && ./hushwire reload --config hushwire.toml");
+    let doctor = terminals[0].type_in("cd /; \"$0/hushwire\" doctor || true");
+    let doctor = doctor.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(doctor.contains("/trial/hushwire.toml has no errors"), "{doctor}");
+    terminals[0].machine.wait_for_echo("10.99.0.2");
+
     for (terminal, mut tunnel) in terminals.iter().zip(tunnels) {
         tunnel.signal(Signal::SIGINT);
         wait_for("hushwire to exit", seconds(20), || tunnel.ended());
@@ -73,5 +99,37 @@ fn tunnel_alone_carries_a_ping_and_leaves_nothing() {
         assert_eq!(terminal.type_in("nft list tables; find . /var/lib -mindepth 1"), "");
         assert!(!terminal.machine.has_interface("hush0"));
         assert!(!terminal.machine.ip("rule").contains("10.99."));
+    }
+}
+
+#[test]
+fn error_says_how_to_make_a_key_readable() {
+    let lab = Lab::new(1);
+    let terminal = Terminal::open(lab.machine(1));
+    let own = terminal.type_in(&block("block:alone-keys"));
+    let other = terminal.type_in("./hushwire genkey | ./hushwire pubkey");
+    let file = format!("[interface]\npreshared_key_file = \"psk\"\n{}", with_keys([own, other]));
+    fs::write(terminal.directory().join("hushwire.toml"), file).unwrap();
+    terminal.type_in("umask 077; ./hushwire genpsk >psk");
+
+    let up = "timeout 60 ./hushwire up --config hushwire.toml";
+    let as_service = "setpriv --reuid 1001 --regid 1001 --clear-groups ./hushwire";
+    let absolute = "sed \"1a private_key_file = '$PWD/private.key'\" hushwire.toml >other.toml";
+    for (commands, file, hint) in [
+        (format!("{as_service} check --config hushwire.toml"), "private.key", "LoadCredential="),
+        (
+            format!("{absolute}; {}", up.replace("hushwire.toml", "other.toml")),
+            "private.key",
+            "home",
+        ),
+        (format!("cp -p * .. && cd .. && {up}"), "hushwire.toml:", "`chmod a+x "),
+        (format!("chown {USER} psk; {up}"), "psk", "`chown root`"),
+        (format!("chown {USER} private.key; {up}"), "private.key", "`chown root`"),
+    ] {
+        let error = terminal.type_failing(&commands);
+        assert!(
+            error.contains(&format!("{file} cannot be read")) && error.contains(hint),
+            "{error}"
+        );
     }
 }
