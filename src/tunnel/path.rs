@@ -96,6 +96,8 @@ pub(super) struct PathSelector {
     current: Option<Endpoint>,
     /// In order of preference.
     candidates: Vec<Candidate>,
+    /// The last learned candidate that was listed before: its host name may have moved on.
+    replaced: Option<SocketAddr>,
     /// Candidates that we failed over from, because they were silent while another endpoint
     /// responded.
     silent_endpoints: Vec<SocketAddr>,
@@ -222,13 +224,15 @@ impl PathSelector {
         }
     }
 
-    /// Returns true if the configuration lists `address` in an earlier entry than `other`.
+    /// Returns true if the configuration lists `address`, and it ranks above `other`.
     fn is_preferred(&self, address: SocketAddr, other: SocketAddr) -> bool {
         let position =
             |address| self.candidates.iter().position(|candidate| candidate.address == address);
         match (self.origin(address), self.origin(other)) {
-            // A learned address has no rank, so there is no failback from it or to it.
-            (Origin::Learned, _) | (_, Origin::Learned) => false,
+            // A learned address has no rank, so there is no failback to it. There is one from it
+            // only if a listed address has replaced it.
+            (Origin::Learned, _) => false,
+            (_, Origin::Learned) => self.replaced == Some(other),
             (origin @ Origin::Resolved { .. }, other) if origin == other => false,
             _ => position(address) < position(other),
         }
@@ -250,6 +254,9 @@ impl PathSelector {
     pub(super) fn set_candidates(&mut self, candidates: Vec<Candidate>) {
         let (learned, listed): (Vec<_>, Vec<_>) =
             candidates.into_iter().partition(|candidate| candidate.origin == Origin::Learned);
+        if let Some(former) = learned.iter().find(|candidate| self.is_listed(candidate.address)) {
+            self.replaced = Some(former.address);
+        }
         self.candidates.clear();
         for candidate in listed.iter().chain(&learned) {
             if self.candidate(candidate.address).is_none() {
@@ -493,6 +500,11 @@ impl PathSelector {
     /// Returns true if `stream` is the peer's TCP connection.
     pub(super) fn owns_stream(&self, stream: Stream) -> bool {
         self.tcp.connection.is_some_and(|own| own.stream == Some(stream))
+    }
+
+    /// Returns the IP address at which the peer was last heard by TCP.
+    pub(super) fn last_tcp_ip(&self) -> Option<IpAddr> {
+        self.tcp.last_ip
     }
 
     /// Returns true if the peer's UDP datagrams arrive.

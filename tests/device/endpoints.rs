@@ -281,6 +281,40 @@ fn reload_finds_a_peer_that_has_roamed_from_its_configured_endpoint() {
 }
 
 #[test]
+fn last_heard_address_is_left_when_the_new_one_responds() {
+    let [old, new] = addresses(2);
+    let mut net = Net::new();
+    // B must not fail back to an endpoint of its own list.
+    let (now, a) = (net.wire.now, net.wire.a.public_key());
+    net.wire.b.device.set_endpoints(now, &a, Vec::new());
+    net.is_lost = |from, to| !is_first(from) || !is_first(to);
+    net.set_candidates(&[(new, Origin::Resolved { entry: 0 }), (old, Origin::Learned)]);
+    net.run(seconds(5));
+    assert_eq!(net.endpoints()[0], old);
+    let silence = net.run(seconds(200));
+    assert!(silence <= INTERVAL + DELAY, "the trials interrupt the tunnel for {silence:?}");
+
+    net.is_lost = |_, _| false;
+    net.run(seconds(125));
+    assert_eq!(net.endpoints()[0], new);
+}
+
+/// Behind source NAT, a peer is always heard at an address that the configuration lacks.
+#[test]
+fn learned_address_that_was_never_listed_is_not_left() {
+    let [configured, roamed] = addresses(2);
+    let mut net = Net::new();
+    let (now, a) = (net.wire.now, net.wire.a.public_key());
+    net.wire.b.device.set_endpoints(now, &a, Vec::new());
+    net.is_lost = |from, to| is_first(from) || is_first(to);
+    net.reload(&[(roamed, Origin::Learned), (configured, Origin::Configured)]);
+    net.run(seconds(5));
+    net.is_lost = |_, _| false;
+    net.run(seconds(300));
+    assert_eq!(net.endpoints()[0], roamed);
+}
+
+#[test]
 fn addresses_of_one_host_name_rank_equally() {
     let [first, second] = addresses(2);
     for (entry, expected) in [(0, first), (1, second)] {

@@ -4,7 +4,7 @@
 //! A connection must begin with a handshake initiation from a configured peer. Otherwise, it is
 //! closed without a response.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
@@ -78,6 +78,11 @@ pub(crate) async fn wait_until_needed(packets: &Commands, peer: PublicKey) {
     let (sender, needed) = oneshot::channel();
     packets.command(move |packets, now| packets.tcp.wake_when_needed(now, peer, sender));
     let _ = needed.await;
+}
+
+/// Returns the IP address of the last connection on which a peer has authenticated.
+pub(crate) async fn last_ip(packets: &Commands, peer: PublicKey) -> Option<IpAddr> {
+    packets.run(move |packets, _| packets.device.last_tcp_ip(&peer)).await.ok()?
 }
 
 /// Tells the device which addresses of a peer this host dials.

@@ -1,6 +1,6 @@
 //! The device's TCP connections. path.rs decides which datagrams are sent over TCP.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use super::Device;
@@ -64,6 +64,11 @@ impl Device {
     pub fn has_stream(&self, key: &PublicKey) -> bool {
         let peer = self.peers.id_of(key).and_then(|id| self.peers.get(id));
         peer.is_some_and(|peer| peer.path().connection().is_some())
+    }
+
+    /// Returns the IP address of the last TCP connection on which the peer has authenticated.
+    pub(crate) fn last_tcp_ip(&self, key: &PublicKey) -> Option<IpAddr> {
+        self.peers.get(self.peers.id_of(key)?)?.path().last_tcp_ip()
     }
 
     /// Returns true if the peer is up, and its UDP datagrams arrive.

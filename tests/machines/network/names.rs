@@ -9,9 +9,9 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 use crate::network::hosts::{Hosts, identities};
 use crate::support::lab::{Family, Lab, underlay};
-use crate::support::machine::Machine;
+use crate::support::machine::{Machine, filter};
 use crate::support::process::fake_program;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file, wait_for_poll};
 use crate::support::{seconds, wait_for};
 
 fn wait_for_session(tunnel: &Tunnel<'_>, address: &str, limit: u64) {
@@ -205,6 +205,70 @@ fn name_of_a_silent_peer_is_resolved_again() {
     let talk = lab.machine(1).start("ping", &["-i", "0.5", "10.99.0.2"]);
     wait_for_session(&tunnels[0], "192.0.2.22", 30);
     drop(talk);
+}
+
+/// Starts both tunnels, and cuts them until machine1 has resolved machine2's name to `address`.
+///
+/// `prefix` is that of machine2's only endpoint: empty, or "tcp:".
+fn cut_until_name_leads_to<'lab>(lab: &'lab Lab, prefix: &str, address: &str) -> Vec<Tunnel<'lab>> {
+    let hosts = Hosts::new(lab.machine(1));
+    hosts.set(&[&underlay(2, Family::V4)]);
+    let mut identities = identities();
+    identities[1].endpoint = Some(format!("{prefix}machine2.test:51820"));
+    let mut tunnels = Tunnel::start_all(lab, &identities);
+    wait_for_session(&tunnels[0], &underlay(2, Family::V4), 10);
+    wait_for_poll(&tunnels[0]);
+
+    // With a pulled cable, datagrams would wait for ARP, and show machine1 the address afterwards.
+    filter(lab.machine(1), "input", "ip saddr 192.0.2.2 drop");
+    filter(lab.machine(2), "input", "ip saddr 192.0.2.1 drop");
+    hosts.set(&[address]);
+    wait_for("the new address", seconds(30), || {
+        let is_resolved = tunnels[0].process().log().contains(&format!("{address}:51820"));
+        (is_resolved && !tunnels[0].peer("machine2").up).then_some(())
+    });
+    tunnels
+}
+
+fn end_cut(lab: &Lab) {
+    for number in [1, 2] {
+        lab.machine(number).run("nft", &["delete table inet host"]);
+    }
+}
+
+#[test]
+fn peer_is_found_at_its_last_udp_address_after_a_wrong_answer() {
+    assert_peer_is_found_after_a_wrong_answer("");
+}
+
+#[test]
+fn peer_is_found_at_its_last_tcp_address_after_a_wrong_answer() {
+    assert_peer_is_found_after_a_wrong_answer("tcp:");
+}
+
+fn assert_peer_is_found_after_a_wrong_answer(prefix: &str) {
+    let lab = Lab::new(2);
+    // The wrong machine replies by TCP with two bytes that make a frame, as HTTP/2 does.
+    let stranger = ["TCP-LISTEN:51820,fork,reuseaddr", "EXEC:head -c 2 /dev/zero"];
+    let _stranger = lab.switch.start("socat", &stranger);
+    let mut tunnels = cut_until_name_leads_to(&lab, prefix, "192.0.2.254");
+
+    // Without its session, machine2 cannot find machine1.
+    tunnels[1].terminate();
+    end_cut(&lab);
+    tunnels[1].restart();
+    wait_for_session(&tunnels[0], &underlay(2, Family::V4), 20);
+}
+
+#[test]
+fn new_address_of_a_name_wins_although_the_old_one_responds_first() {
+    let lab = Lab::new(2);
+    let tunnels = cut_until_name_leads_to(&lab, "", "192.0.2.22");
+    end_cut(&lab);
+    wait_for_session(&tunnels[0], &underlay(2, Family::V4), 20);
+    lab.machine(2).ip("addr add 192.0.2.22/24 dev eth0");
+    // A trial follows after 30 s, and after a missed one, in two minutes.
+    wait_for_session(&tunnels[0], "192.0.2.22", 160);
 }
 
 /// After a power cut, a machine can run for minutes before it has a network.

@@ -98,8 +98,9 @@ impl TcpTransport {
         let (sockets, opened_sockets) = unbounded_channel();
         self.last_number += 1;
         let number = self.last_number;
+        let link = self.link.clone();
         let dialer =
-            Dialer { number, peer, link: self.link.clone(), opened_sockets, last_connected: None };
+            Dialer { number, peer, link, opened_sockets, last_connected: None, last_heard: None };
 
         let task = tokio::spawn(dialer.keep_connected(addresses, self.packets.clone()));
         let handle = task.abort_handle();
@@ -145,6 +146,8 @@ struct Dialer {
     opened_sockets: UnboundedReceiver<Option<OwnedFd>>,
     /// The address of the last connection.
     last_connected: Option<SocketAddr>,
+    /// The address of the last connection that led to the peer.
+    last_heard: Option<SocketAddr>,
 }
 
 impl Dialer {
@@ -189,6 +192,13 @@ impl Dialer {
         packets: &Commands,
         mut candidates: Vec<SocketAddr>,
     ) -> bool {
+        // A DNS answer may be wrong, so keep trying the address at which the peer was last heard.
+        if self.last_connected.map(|last| last.ip()) == transport::last_ip(packets, self.peer).await
+        {
+            self.last_heard = self.last_connected;
+        }
+        candidates.extend(self.last_heard.filter(|address| !candidates.contains(address)));
+
         // Try the address of the previous connection last, because something other than the peer
         // may be accepting connections there.
         if let Some(last) =
