@@ -62,11 +62,7 @@ impl Config {
             Some(_) => ("below [filter]", ""),
             None => ("to the file", "[filter]\nallow = [\"all\"]\n"),
         };
-        Some(format!(
-            "install this version on all machines, because older ones refuse the line, then add {place}:\n\
-             {section}{}",
-            line(&networks)
-        ))
+        Some(format!("add {place}:\n{section}{}", line(&networks)))
     }
 
     /// Returns the overlay addresses of all machines, without their subnets.
