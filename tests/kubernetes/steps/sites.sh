@@ -27,7 +27,6 @@ copy_files_for_two_sites() {
 
 add_sidecars_for_two_sites() {
   guide_block block:kubernetes-install | sed '2s/$/ --set-file peers.east=east.toml/' | run
-  guide block:kubernetes-rollout
 }
 
 first_site() {
@@ -40,7 +39,8 @@ first_site() {
   # The other steps expect no prefix.
   edit_spec 'routePrefix: null'
   add_sidecars_for_two_sites
-  guide block:kubernetes-import
+  guide block:kubernetes-import-early
+  guide block:kubernetes-rollout
   guide block:kubernetes-silence-members
   each has_image "$image" || fail 'the value does not set the image'
 }
