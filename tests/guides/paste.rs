@@ -1,5 +1,5 @@
 //! Pastes the commands of the Kubernetes guides into an interactive shell, with and without the
-//! reader's `hushwire.env`.
+//! reader's `hushwire.env`, and after a change of sites.
 //!
 //! scripts/kubernetes.sh runs them with `-e` and `-u`, which a reader's shell lacks. Here they run
 //! against stand-ins that record their calls, and must never reach a cluster.
@@ -25,27 +25,44 @@ const PAGES: [&str; 7] = [
     "upgrading",
 ];
 
-/// The beginnings of the calls that need no names. They only read, change only Helm's settings, or
-/// fail until the reader replaces a placeholder.
-const HARMLESS: [&str; 5] = [
-    "helm list --all-namespaces",
-    "helm repo add ",
-    "kubectl get statefulsets --all-namespaces",
-    "kubectl --context WEST_CONTEXT ",
-    "kubectl drain NODE ",
-];
+/// The beginnings of the calls that need no names. They only read, or change only Helm's settings.
+const HARMLESS: [&str; 3] =
+    ["helm list --all-namespaces", "helm repo add ", "kubectl get statefulsets --all-namespaces"];
 
+/// The beginnings of the other calls that are not for the site's namespace.
+const OUTSIDE_NAMESPACE: [&str; 2] = ["kubectl --context WEST_CONTEXT ", "kubectl drain NODE "];
+
+/// Records each call with kubectl's current context; the contexts are `west` and `east`.
+///
 /// Prints nothing, so a loop that waits for output would never end: `sleep` kills its shell.
 const STAND_IN: &str = r#"#!/bin/sh
-echo "${0##*/} $*" >>"$HOME/calls"
+case "${0##*/} $*" in
+    'kubectl config use-context west' | 'kubectl config use-context east')
+        echo "$3" >"$HOME/context"
+        exit ;;
+    'kubectl config use-context '*) exit 1 ;;
+esac
+context=default
+[ ! -e "$HOME/context" ] || read -r context <"$HOME/context"
+echo "$context ${0##*/} $*" >>"$HOME/calls"
 [ "${0##*/}" != sleep ] || kill -KILL "$PPID"
 "#;
 
 #[test]
 fn commands_do_no_harm_without_the_file() {
+    assert_commands_do_no_harm(&[]);
+}
+
+/// The shell still has the names of `west`, and kubectl its context.
+#[test]
+fn commands_do_no_harm_after_a_failed_switch() {
+    assert_commands_do_no_harm(&[&site_file("west", "west"), &site_file("east", "misspelt")]);
+}
+
+fn assert_commands_do_no_harm(files: &[&str]) {
     let terminal = Terminal::new();
     for command in commands() {
-        let outcome = terminal.paste("", &command);
+        let outcome = terminal.paste(files, &command);
         assert!(outcome.has_ended, "this does not end:\n{command}");
         assert!(outcome.changed.is_empty(), "this changes {:?}:\n{command}", outcome.changed);
         for call in outcome.calls {
@@ -61,12 +78,20 @@ fn commands_use_the_names_from_the_file() {
     for command in commands() {
         let has_example = command.contains("alerting") || command.contains("monitoring");
         assert!(!has_example, "this has a name of the examples:\n{command}");
-        let outcome = terminal.paste(&file, &command);
-        let has_namespace = outcome.calls.iter().any(|call| call.contains(" own-namespace "))
-            || outcome.changed.iter().any(|(_, text)| text.contains("\"own-namespace\""));
-        let needs_none =
-            !outcome.calls.is_empty() && outcome.calls.iter().all(|it| is_harmless(it));
-        assert!(has_namespace || needs_none, "this calls only {:?}:\n{command}", outcome.calls);
+        let outcome = terminal.paste(&[&file], &command);
+        assert!(outcome.uses("own-namespace"), "this calls only {:?}:\n{command}", outcome.calls);
+    }
+}
+
+#[test]
+fn commands_go_to_the_site_whose_file_was_loaded_last() {
+    let terminal = Terminal::new();
+    let files = [site_file("west", "west"), site_file("east", "east")];
+    for command in commands() {
+        let outcome = terminal.paste(&[&files[0], &files[1]], &command);
+        assert!(outcome.uses("east-namespace"), "this calls only {:?}:\n{command}", outcome.calls);
+        let contexts = &outcome.contexts;
+        assert!(contexts.iter().all(|it| it == "east"), "this goes to {contexts:?}:\n{command}");
     }
 }
 
@@ -78,7 +103,7 @@ fn stack_is_not_deployed_without_a_release() {
     let deployments = Vec::from_iter(commands().into_iter().filter(|it| it.contains(STACK)));
     assert!(!deployments.is_empty());
     for command in deployments {
-        let outcome = terminal.paste(&names(""), &command);
+        let outcome = terminal.paste(&[&names("")], &command);
         assert!(!outcome.calls.iter().any(|call| call.contains(STACK)), "{command}");
     }
 }
@@ -91,6 +116,9 @@ fn pages_load_the_file_before_they_use_it() {
         let (before, _) = page.split_once("-n ${AM_NAMESPACE:?}").expect(name);
         assert!(before.contains(load.trim()), "{name} does not load the file");
         assert!(before.contains("#create-hushwireenv)"), "{name} does not say how to create it");
+        // That page is for a single site.
+        let names_the_switch = before.contains("#with-several-sites)");
+        assert!(names_the_switch || name.contains("migration"), "{name} omits the other form");
     }
 }
 
@@ -103,6 +131,12 @@ fn names(release: &str) -> String {
     let file = guides::block("block:kubernetes-names");
     let lines = file.lines().zip(["own-namespace", release, "own-statefulset"]);
     lines.map(|(line, name)| format!("{}={name}\n", line.split_once('=').expect(line).0)).collect()
+}
+
+/// Returns the guide's `hushwire.env` for a site, with the namespace `SITE-namespace`.
+fn site_file(site: &str, context: &str) -> String {
+    let file = guides::block("block:kubernetes-site-names");
+    file.replace("CONTEXT", context).replace("=alerting", &format!("={site}-namespace"))
 }
 
 fn page(name: &str) -> String {
@@ -134,6 +168,8 @@ fn commands() -> Vec<String> {
     }
     commands
         .retain(|it: &String| ["kubectl ", "helm ", "$AM_"].iter().any(|word| it.contains(word)));
+    // This one is a file to save.
+    commands.retain(|it| *it != guides::block("block:kubernetes-site-names"));
     commands.sort();
     commands.dedup();
     assert!(!commands.is_empty());
@@ -146,8 +182,22 @@ struct Outcome {
     has_ended: bool,
     /// The command lines that the stand-ins got.
     calls: Vec<String>,
+    /// kubectl's current context at each of those calls.
+    contexts: Vec<String>,
     /// The files that were changed or deleted, and their new text.
     changed: Vec<(PathBuf, String)>,
+}
+
+impl Outcome {
+    /// Returns true if the command has used this namespace, or has made only calls that need none.
+    fn uses(&self, namespace: &str) -> bool {
+        let needs_none = |call: &String| {
+            is_harmless(call) || OUTSIDE_NAMESPACE.iter().any(|start| call.starts_with(start))
+        };
+        self.calls.iter().any(|call| call.contains(&format!(" {namespace} ")))
+            || self.changed.iter().any(|(_, text)| text.contains(&format!("\"{namespace}\"")))
+            || !self.calls.is_empty() && self.calls.iter().all(needs_none)
+    }
 }
 
 /// Starts shells whose `PATH` begins with the stand-ins.
@@ -173,8 +223,8 @@ impl Terminal {
         Self { stand_ins }
     }
 
-    /// Pastes a command into a new shell, which first loads `names` unless that is empty.
-    fn paste(&self, names: &str, command: &str) -> Outcome {
+    /// Pastes a command into a new shell, which first loads each of these texts as `hushwire.env`.
+    fn paste(&self, env_files: &[&str], command: &str) -> Outcome {
         const INTACT: &str = "intact\n";
         let home = TempDir::new().unwrap();
         let (home, clone) = (home.path(), home.path().join("clone"));
@@ -185,12 +235,13 @@ impl Terminal {
             fs::write(file, INTACT).unwrap();
         }
 
-        let mut input = format!("{command}\n: >~/ended\n");
-        if !names.is_empty() {
-            fs::write(clone.join("hushwire.env"), names).unwrap();
-            input.insert_str(0, &guides::block("block:kubernetes-load-names"));
+        let mut input = String::new();
+        for (number, text) in env_files.iter().enumerate() {
+            fs::write(home.join(number.to_string()), text).unwrap();
+            input += &format!("cp ~/{number} hushwire.env\n");
+            input += &guides::block("block:kubernetes-load-names");
         }
-        fs::write(home.join("input"), input).unwrap();
+        fs::write(home.join("input"), format!("{input}{command}\n: >~/ended\n")).unwrap();
         fs::write(home.join("calls"), "").unwrap();
 
         let path =
@@ -202,10 +253,13 @@ impl Terminal {
         shell.stdin(File::open(home.join("input")).unwrap()).output().expect("setsid");
 
         let calls = fs::read_to_string(home.join("calls")).unwrap();
+        let calls = calls.lines().map(|line| line.split_once(' ').expect(line));
+        let (contexts, calls) = calls.map(|(at, call)| (at.to_owned(), call.to_owned())).unzip();
         let texts = files.iter().map(|it| (it.clone(), fs::read_to_string(it).unwrap_or_default()));
         Outcome {
             has_ended: home.join("ended").exists(),
-            calls: calls.lines().map(str::to_owned).collect(),
+            calls,
+            contexts,
             changed: texts.filter(|(_, text)| text != INTACT).collect(),
         }
     }

@@ -24,7 +24,7 @@ run() {
   local commands
   commands=$(for_site | sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
   [[ -n $commands ]] || fail 'there is nothing to type'
-  KUBECONFIG=$work/$site.kubeconfig bash -euo pipefail -c "$(load_command)"$'\n'"$commands"
+  KUBECONFIG=$(readers_kubeconfig) bash -euo pipefail -c "$(load_command)"$'\n'"$commands"
 }
 
 # Gives the text on standard input the files and host names of the current site, and the stand-ins for the community's charts.
@@ -32,7 +32,7 @@ for_site() {
   local edits="s#prometheus-community/#$CHARTS/#; s/[A-Z]*_VERSION/0.0.0/
     s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/ hushwire\(-[a-z]*\.yaml\)/ $site\1/g"
   [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
-  [[ $site == west || $site == east ]] || edits+="; s/west/$site/g"
+  is_one_of_two || edits+="; s/west/$site/g"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
   sed "$edits"
 }

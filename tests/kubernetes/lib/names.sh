@@ -8,10 +8,26 @@ load_command() {
   guides_root=$ROOT guide_block block:kubernetes-load-names | sed "s#\./hushwire\.env#$work/$site.env#"
 }
 
+# Prints the reader's KUBECONFIG. west and east share one, so only their files take a command to the right cluster.
+readers_kubeconfig() {
+  if is_one_of_two; then
+    touch "$work/current-context"
+    echo "$work/current-context:$work/west.kubeconfig:$work/east.kubeconfig"
+  else
+    echo "$work/$site.kubeconfig"
+  fi
+}
+
+is_one_of_two() {
+  [[ $site == west || $site == east ]]
+}
+
 # write_names RELEASE STATEFULSET: fills in the guide's file for the current site.
 write_names() {
-  guide_block block:kubernetes-names |
-    sed "s/\(AM_NAMESPACE=\).*/\1$site/; s/\(AM_RELEASE=\).*/\1$1/; s/\(AM_STATEFULSET=\).*/\1$2/" >"$work/$site.env"
+  local form=block:kubernetes-names
+  ! is_one_of_two || form=block:kubernetes-site-names
+  guide_block "$form" | sed "s/CONTEXT/$site/
+    s/\(AM_NAMESPACE=\)[^ ]*/\1$site/; s/\(AM_RELEASE=\)[^ ]*/\1$1/; s/\(AM_STATEFULSET=\)[^ ]*/\1$2/" >"$work/$site.env"
 }
 
 # Writes the file with what the guide's commands show. Fails until the operator has created the StatefulSet.

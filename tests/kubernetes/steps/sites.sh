@@ -82,10 +82,9 @@ second_site() {
   [[ $(at west pod_ids && at west each config_hash) == "$before" ]] || fail 'west has changed'
 }
 
-# The file of east is loaded, and its kubeconfig lacks the other context.
+# The file of east is loaded.
 import_into_west() {
-  guide_block block:kubernetes-import-ahead |
-    sed "s#WEST_CONTEXT#west --kubeconfig $work/west.kubeconfig#; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
+  guide_block block:kubernetes-import-ahead | sed "s/WEST_CONTEXT/west/; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
 }
 
 new_sites_page_once() {
