@@ -738,6 +738,12 @@ impl Peer {
     /// use.
     fn session_established(&mut self, cx: &mut Context<'_>) {
         self.keys.confirm();
+        if self.timers.may_session_have_ended(cx.now) {
+            // If an outage ends just before the old session does, the peer's datagrams seem to
+            // acknowledge gossip that it can no longer decrypt.
+            self.resend.rewind();
+        }
+
         let sessions = self.keys.sessions();
         let at = sessions.and_then(|sessions| sessions.current(cx.now)).map(|session| session.at);
         let awaits_response = sessions.is_some_and(Sessions::awaits_response);

@@ -64,6 +64,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// seem early, because the initiator counts the age of a session from the moment it sent its
 /// initiation.
 const HANDSHAKE_MARGIN: Duration = Duration::from_secs(1);
+/// The peer's timers start at other moments, so it may discard a session this much earlier.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
 /// Minimum age of a session that is replaced because the peer reuses its counters.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
@@ -590,6 +592,16 @@ impl Timers {
     pub(super) fn is_handshake_early(&self, now: Instant) -> bool {
         let age = self.last_handshake.map(|at| now.saturating_duration_since(at));
         age.is_some_and(|age| age > HANDSHAKE_MARGIN && age < REKEY_AFTER_TIME - HANDSHAKE_MARGIN)
+    }
+
+    /// Returns true if the peer may have discarded the newest session.
+    ///
+    /// A session ends at [`REJECT_AFTER_TIME`], and boringtun also discards it when a handshake
+    /// has been unanswered for [`REKEY_ATTEMPT_TIME`].
+    pub(super) fn may_session_have_ended(&self, now: Instant) -> bool {
+        let expires = self.last_handshake.map(|at| at + REJECT_AFTER_TIME);
+        let given_up = self.unanswered_since().map(|at| at + REKEY_ATTEMPT_TIME);
+        [expires, given_up].into_iter().flatten().any(|end| now + EXPIRY_MARGIN >= end)
     }
 
     /// Returns true if the peer has had time to switch to the newest session.

@@ -60,6 +60,12 @@ fn gossip_is_not_resent_into_a_cut_because_of_an_old_report() {
     play(113_731_641_756_343);
 }
 
+/// A cut of 92 s ends, and both ends use the old session until boringtun discards it.
+#[test]
+fn gossip_in_a_session_that_ends_just_after_a_cut_is_resent() {
+    play(72_513_684_010_494);
+}
+
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
