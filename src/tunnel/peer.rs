@@ -119,6 +119,10 @@ impl Peer {
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
+            // The handshake that ends an outage must not count as an acknowledgement.
+            if self.timers.is_overdue(cx.now) && self.timers.unanswered_initiations() > 0 {
+                self.resend.mark_lost();
+            }
         }
         self.report_early(cx);
         if is_sent {

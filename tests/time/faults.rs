@@ -66,6 +66,12 @@ fn gossip_in_a_session_that_ends_just_after_a_cut_is_resent() {
     play(72_513_684_010_494);
 }
 
+/// A's only gossip of a cut is sent 0.2 s before the handshake that ends it.
+#[test]
+fn handshake_after_a_cut_does_not_acknowledge_its_last_gossip() {
+    play(146_852_265_982_608);
+}
+
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
