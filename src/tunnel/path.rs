@@ -171,6 +171,14 @@ impl PathSelector {
         }
     }
 
+    /// Returns the destinations of probes to all UDP endpoints but the current one.
+    ///
+    /// The peer's next reports may be about those probes, so they count as ambiguous.
+    pub(super) fn select_others(&mut self, now: Instant) -> Vec<Endpoint> {
+        self.rotated_at = Some(now);
+        self.rotation().skip(1).collect()
+    }
+
     fn rotate(&mut self, now: Instant) -> Option<Endpoint> {
         self.rotated_at = Some(now);
         let position = self.cursor % self.rotation_len();

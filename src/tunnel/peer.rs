@@ -685,7 +685,7 @@ impl Peer {
         if has_missed_us {
             // Send a keepalive to the peer's other endpoints. If one arrives, the peer replies on
             // that path, and we roam to it.
-            for endpoint in self.path.rotation().skip(1).collect::<Vec<_>>() {
+            for endpoint in self.path.select_others(cx.now) {
                 self.probe_path(cx, endpoint);
             }
         }

@@ -72,6 +72,13 @@ fn handshake_after_a_cut_does_not_acknowledge_its_last_gossip() {
     play(146_852_265_982_608);
 }
 
+/// Each UDP path works in one direction. B is on TCP, and probes its other endpoint after a
+/// handshake.
+#[test]
+fn report_about_a_probe_to_another_endpoint_does_not_end_the_fallback() {
+    play(146_852_265_955_682);
+}
+
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
