@@ -119,8 +119,11 @@ impl Peer {
             if is_gossip { self.send_gossip(cx, packet) } else { self.send_data(cx, packet) };
         if is_gossip {
             self.resend.push(cx.now, packet.to_vec());
-            // The handshake that ends an outage must not count as an acknowledgement.
-            if self.timers.is_overdue(cx.now) && self.timers.unanswered_initiations() > 0 {
+            // If the peer is silent, this may have gone into an outage, or to a dead endpoint. The
+            // peer's next message may come in a new session or by TCP, where no gap shows a loss.
+            let is_in_doubt =
+                || self.timers.unanswered_initiations() > 0 || self.path.rotation_len() > 1;
+            if self.timers.is_overdue(cx.now) && is_in_doubt() {
                 self.resend.mark_lost();
             }
         }

@@ -79,6 +79,12 @@ fn report_about_a_probe_to_another_endpoint_does_not_end_the_fallback() {
     play(146_852_265_955_682);
 }
 
+/// B's UDP is blocked, so A tries its dead endpoint, just before B fails over to TCP.
+#[test]
+fn gossip_that_went_to_a_dead_endpoint_is_resent() {
+    play(146_852_266_021_313);
+}
+
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
