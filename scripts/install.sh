@@ -31,6 +31,42 @@ readonly FILES='
   config/systemd/alertmanager.service.d/overlay.conf      share/doc/hushwire/examples/alertmanager.service.d/overlay.conf
   config/systemd/alertmanager-netns.service               share/doc/hushwire/examples/alertmanager-netns.service'
 
+# The folders of config/ whose pages and examples are installed in share/doc/hushwire.
+readonly DOC_FOLDERS=(ansible docker docs kubernetes man pod prometheus)
+
+# Up to version 0.19, each page of docs/ was the README.md of a folder. Copies of alerts.yml, older launchers and old
+# configurations name those paths, so each is a link.
+readonly OLD_PAGES='
+  ansible                  ansible.md
+  docker                   docker/README.md
+  docker/driver            docker/driver.md
+  docker/grafana           docker/grafana.md
+  docker/migration         docker/migration.md
+  docker/setups            docker/setups.md
+  kubernetes               kubernetes/README.md
+  kubernetes/gitops        kubernetes/gitops.md
+  kubernetes/migration     kubernetes/migration.md
+  kubernetes/operations    kubernetes/operations.md
+  kubernetes/setups        kubernetes/setups.md
+  kubernetes/sites         kubernetes/sites.md
+  migration                migration/README.md
+  migration/haproxy        migration/haproxy.md
+  migration/quick-restart  migration/quick-restart.md
+  network                  network.md
+  operations               operations.md
+  pod                      run/README.md
+  pod/migration            run/migration.md
+  pod/setups               run/setups.md
+  pod/sidecar              run/sidecar.md
+  prometheus               monitoring.md
+  protocol                 protocol.md
+  security                 security.md
+  standalone               run/host.md
+  systemd                  systemd.md
+  timers                   timers.md
+  troubleshooting          troubleshooting.md
+  upgrading                upgrading.md'
+
 # sed commands that turn a unit into its template.
 readonly INSTANCE='s#\([/-]\)hushwire\.toml#\1%i.toml#g; s/private\.key/%i.key/g; s/hushwire-firewall\.service/hushwire-firewall@%i.service/g
   s/^Description=.*/&: %i/'
@@ -84,6 +120,7 @@ collect_files() {
   done <<<"$FILES"
   chmod 755 "$files/lib/hushwire/alertmanager-args"
   collect_pages "$files/share/doc/hushwire"
+  link_old_pages "$files/share/doc/hushwire"
   sed -i "s#/usr/bin/hushwire#$prefix/bin/hushwire#; s#/usr/lib/hushwire#$prefix/lib/hushwire#" \
     "$units"/hushwire*.service "$units"/prometheus-alertmanager.service.d/*.conf "$files/lib/hushwire/alertmanager-args" \
     "$files"/share/doc/hushwire/examples/hushwire.service.d/*.conf
@@ -97,22 +134,18 @@ collect_files() {
   ln -s ../hushwire-firewall.service "$units/sysinit.target.wants/"
 }
 
-# collect_pages DIRECTORY: copies each folder of config/ that has a guide there, with the pages and examples below it, and
-# the Markdown of the manual pages. It adapts the links of all pages to that layout.
+# collect_pages DIRECTORY: copies the pages and examples there, and adapts the links that lead out of config/.
 collect_pages() {
-  local file up topics=(config/*/README.md)
-  # Only these types of files: a user may have put a package or a key next to an example. FILES has systemd's units.
-  find -L "${topics[@]%/*}" config/man -name molecule -prune -o -path 'config/systemd/*' ! -name README.md -o -type f \
+  local file up
+  # Only these types of files: a user may have put a package or a key next to an example.
+  find -L "${DOC_FOLDERS[@]/#/config/}" -name molecule -prune -o -type f \
     -regextype posix-extended -regex '.*\.(md|ya?ml|json|j2|tpl|txt|sh|py|pod|container|service)' -print |
     while read -r file; do
       install -D -m 644 "$file" "$1/${file#config/}"
     done
-  # The README takes the place of config/README.md, so it gets that page's glossary.
-  sed -i 's#](config/README.md\#glossary)#](\#glossary)#' "$1/README.md"
-  { echo && sed -n '/^## Glossary/,$p' config/README.md; } >>"$1/README.md"
   # FILES puts the sample among the examples.
   sed -i 's#](config/hushwire.toml)#](examples/hushwire.toml)#' "$1/README.md"
-  # config/ is not part of the installed paths, and its index, the tests, the code and the licence are not installed.
+  # config/ is not part of the installed paths, and its README, the tests, the code and the licence are not installed.
   find "$1" -name '*.md' -printf '%P\n' | while read -r file; do
     # One ../ for each folder of the page's path.
     up=${file//[^\/]/} up=${up//\//../}
@@ -121,6 +154,16 @@ collect_pages() {
   done
   # The names of code blocks and table rows are for the tests, and a pager would show them.
   find "$1" -name '*.md' -exec sed -i '/^ *<!-- .* -->$/d; s/ <!-- row:[^ ]* -->//' {} +
+}
+
+# link_old_pages DIRECTORY: this must follow each `sed -i` of the pages, which would replace a link with a copy.
+link_old_pages() {
+  local folder page
+  while read -r folder page; do
+    [[ $folder ]] || continue
+    mkdir -p "$1/$folder"
+    ln --symbolic --relative "$1/docs/$page" "$1/$folder/README.md"
+  done <<<"$OLD_PAGES"
 }
 
 install_files() {

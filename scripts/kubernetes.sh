@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Types the guides of config/kubernetes into real Kubernetes clusters, and tests its failure modes.
+# Types the guides of config/docs/kubernetes into real Kubernetes clusters, and tests its failure modes.
 #
 # By default it starts two clusters of its own. It never uses a default kubeconfig.
 set -euo pipefail

@@ -606,7 +606,7 @@ causes! {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
         fix: "a reload, or a command in the running container, still reads the old file. Run `amtool check-config` on \
             the new one, because a typo would keep it from starting, and then restart its container; see \"Change alertmanager.yml\" in \
-            /usr/share/doc/hushwire/docker/README.md",
+            /usr/share/doc/hushwire/docs/docker/README.md",
     }
 
     // Special cases of the causes above. They have their own rows so that the precedence table of

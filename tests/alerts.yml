@@ -57,7 +57,7 @@ tests:
               description: >-
                 No packets pass between machine1 and machine2. m1:9586 reports the cause "deaf". Unless a third member
                 relays their gossip, expect duplicate notifications.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeerdown
       - { alertname: HushwirePeerDown, eval_time: 10m30s }
     promql_expr_test:
       - { expr: 'ALERTS{alertname!="HushwirePeerDown"}', eval_time: 10m }
@@ -153,7 +153,7 @@ tests:
             exp_annotations:
               summary: The path between two machines has packet loss.
               description: 0.33 datagrams per second are lost from machine2 to machine1.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiredatagramslost
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
@@ -279,7 +279,7 @@ tests:
             exp_annotations:
               summary: The overlay's port filter is rejecting packets.
               description: 0.067 incoming packets per second on machine2 are not allowed by [filter].
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepacketsrefused
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
@@ -329,14 +329,14 @@ tests:
               description: >-
                 The Alertmanager on machine1 gossips to another member, which is outside the overlay. Unless strict in
                 [filter] blocks that gossip, silences are sent in plaintext.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirememberoutsideoverlay
           - exp_labels: { severity: warning, instance: machine2, hushwire_config: production }
             exp_annotations:
               summary: An Alertmanager is outside the overlay.
               description: >-
                 The Alertmanager on machine2 has its gossip port open outside the overlay. Unless strict in [filter]
                 blocks that gossip, silences are sent in plaintext.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirememberoutsideoverlay
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 17m
@@ -508,14 +508,14 @@ tests:
               description: >-
                 No packets pass between west-0 and west-1. west-0 reports the cause "deaf". Unless a third member
                 relays their gossip, expect duplicate notifications.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeerdown
           - exp_labels: { severity: warning, namespace: b, hushwire_config: second, pair: west-0 and west-1 }
             exp_annotations:
               summary: The tunnel between two machines is down.
               description: >-
                 No packets pass between west-0 and west-1. west-0 reports the cause "silent". Unless a third member
                 relays their gossip, expect duplicate notifications.
-              runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+              runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeerdown
     promql_expr_test:
       - { expr: 'ALERTS{alertname!="HushwirePeerDown"}', eval_time: 20m }
 

@@ -9,7 +9,7 @@ guides_root=$(realpath "${BASH_SOURCE[0]%/*}/..")
 # guide_block NAME: prints that block, without the indentation of a list item. Calls the script's `fail` unless exactly one
 # guide has it.
 guide_block() {
-  find "$guides_root"/{README.md,config} -name README.md -exec awk -v mark="<!-- $1 -->" -v name="$1" '
+  find "$guides_root"/{README.md,config} -name '*.md' -exec awk -v mark="<!-- $1 -->" -v name="$1" '
     inside && /^ *```/ { inside = 0 }
     inside { print substr($0, indent); lines++ }
     marked && /^ *```/ { inside = 1; indent = index($0, "`"); found++ }

@@ -274,7 +274,7 @@ chart_renders_and_names_the_image() {
   for example in alertmanager-chart kube-prometheus-stack prometheus-operator stack-sidecar; do
     equal "$(sed -n 's/.*image: &image //p' "hushwire/examples/$example.yaml")" "$REGISTRY/hushwire:$VERSION"
   done
-  diff --recursive --exclude README.md tree/config/kubernetes/gitops hushwire/examples/gitops || fail "the chart lacks files for GitOps"
+  diff --recursive tree/config/kubernetes/gitops hushwire/examples/gitops || fail "the chart lacks files for GitOps"
   # The launcher and the sidecar, in the stand-in for the community's chart.
   helm template tree/tests/kubernetes/charts/alertmanager --values hushwire/examples/alertmanager-chart.yaml >rendered.yaml
   equal "$(grep --count --fixed-strings "$REGISTRY/hushwire:$VERSION" rendered.yaml)" 2

@@ -1,4 +1,5 @@
-# Returns the members to the cluster that they had before. It needs your old-tasks.yml: see "Roll back" in README.md.
+# Returns the members to the cluster that they had before. It needs your old-tasks.yml:
+# see "Roll back" in config/docs/ansible.md.
 - name: Step 1, on all machines, allow gossip outside the tunnel
   hosts: alertmanager
   become: true

@@ -1,4 +1,5 @@
-# Migrates members that playbook.yml refuses: see "When a rolling restart isn't possible" in README.md.
+# Migrates members that playbook.yml refuses:
+# see "When a rolling restart isn't possible" in config/docs/ansible.md.
 - name: Connect the machines
   hosts: alertmanager
   become: true

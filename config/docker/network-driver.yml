@@ -1,7 +1,7 @@
 # Alertmanager in its own network namespace, connected to the overlay by hushwire's Docker network driver.
 #
-# hushwire runs on the host as the network driver, see driver/README.md. On every start, the container has its overlay
-# address before its first process runs. Put your alertmanager.yml beside this file, and run:
+# hushwire runs on the host as the network driver, see config/docs/docker/driver.md. On every start, the container has its
+# overlay address before its first process runs. Put your alertmanager.yml beside this file, and run:
 #
 #   hushwire install-launcher /opt/hushwire   # once
 #   docker compose -f network-driver.yml up --detach

@@ -1,5 +1,5 @@
-# Values for the chart prometheus-community/alertmanager. setups/README.md has the other steps. Do not use them with
-# hostNetwork, which splits the cluster.
+# Values for the chart prometheus-community/alertmanager. config/docs/kubernetes/setups.md has the other steps. Do not use
+# them with hostNetwork, which splits the cluster.
 #
 # Helm replaces lists. If your values set one of these lists too, join them.
 # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod

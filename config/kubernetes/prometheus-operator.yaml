@@ -1,5 +1,5 @@
-# An Alertmanager of the Prometheus operator, with hushwire. setups/README.md has the other steps. Do not use it with
-# hostNetwork, which splits the cluster.
+# An Alertmanager of the Prometheus operator, with hushwire. config/docs/kubernetes/setups.md has the other steps. Do not use
+# it with hostNetwork, which splits the cluster.
 #
 # To an existing resource, add everything below `clusterLabel`, and keep its own label. Check the result before you apply
 # it: with an empty image, or a mount without its volume, the operator deletes the StatefulSet and all its pods.

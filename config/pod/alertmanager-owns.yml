@@ -3,7 +3,7 @@
 # moves it to the new namespace.
 #
 # A start of Docker or a new container of Alertmanager can leave the sidecar stopped: alertmanager-sidecar.service and
-# sidecar/README.md have the commands for both. Put your alertmanager.yml beside this file.
+# config/docs/run/sidecar.md have the commands for both. Put your alertmanager.yml beside this file.
 #
 # At the first start, Alertmanager's log may say that hushwire.toml cannot be read. That is harmless: the launcher gets its
 # addresses from the sidecar a moment later.

@@ -1,4 +1,4 @@
-# Alertmanager and hushwire in one container of the stock image; see README.md.
+# Alertmanager and hushwire in one container of the stock image; see config/docs/run/README.md.
 # Save this as compose.yml, beside your alertmanager.yml.
 services:
   alertmanager:

@@ -12,16 +12,16 @@ use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::deployment::{Advice, Deployment};
 
-pub(crate) const DOCKER_MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/docker/migration/README.md";
-pub(crate) const DOCKER_SETUPS_PAGE: &str = "/usr/share/doc/hushwire/docker/setups/README.md";
-pub(crate) const HAPROXY_PAGE: &str = "/usr/share/doc/hushwire/migration/haproxy/README.md";
+pub(crate) const DOCKER_MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/docs/docker/migration.md";
+pub(crate) const DOCKER_SETUPS_PAGE: &str = "/usr/share/doc/hushwire/docs/docker/setups.md";
+pub(crate) const HAPROXY_PAGE: &str = "/usr/share/doc/hushwire/docs/migration/haproxy.md";
 pub(crate) const QUICK_RESTART_PAGE: &str =
-    "/usr/share/doc/hushwire/migration/quick-restart/README.md";
-pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/pod/README.md";
+    "/usr/share/doc/hushwire/docs/migration/quick-restart.md";
+pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/docs/run/README.md";
 /// The advice for a live cluster in which `strict` was enabled before all members had moved to the
 /// overlay.
 pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
-    /usr/share/doc/hushwire/migration/README.md";
+    /usr/share/doc/hushwire/docs/migration/README.md";
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
 

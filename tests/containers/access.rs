@@ -1,4 +1,4 @@
-//! A service gets the lines of config/pod, and its Alertmanager keeps its user, flags and files.
+//! A service gets the lines of the `run` guide, and its Alertmanager keeps user, flags and files.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! The commands and files of the guides in config/docker, as printed. `attach` needs systemd, and
+//! The commands and files of the Docker guides, as printed. `attach` needs systemd, and
 //! is in tests/boot.
 
 use crate::operator::Operator;

@@ -1,50 +1,62 @@
-//! Each page and heading that a message cites exists.
+//! Each page and heading that a message, an alert or an example cites is installed.
 
 use std::fs;
 use std::path::Path;
 
 use crate::guides::{ROOT, files_below};
-use crate::readme::headings;
+use crate::installer::Tree;
+use crate::readme::{anchors, headings};
 
 const INSTALLED: &str = "/usr/share/doc/hushwire/";
 
 #[test]
-fn cited_pages_and_headings_exist() {
-    let mut titles = Vec::new();
+fn cited_pages_and_headings_are_installed() {
+    let tree = Tree::installed();
+    let mut sections = Vec::new();
     for text in messages() {
-        for (end, name) in text.match_indices("README.md") {
+        for (end, extension) in text.match_indices(".md") {
             let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.".contains(c);
             let before = text[..end].trim_end_matches(is_in_path);
-            let cited = &text[before.len()..end + name.len()];
-            let Some(path) = cited.strip_prefix(INSTALLED).or(cited.strip_prefix("config/")) else {
-                continue;
-            };
+            let (cited, after) =
+                text[before.len()..].split_at(end + extension.len() - before.len());
+            let path = cited.split_once(INSTALLED).map(|(_, path)| path);
+            let Some(path) = path.or(cited.strip_prefix("config/")) else { continue };
 
-            let page = page(path);
+            let path = tree.documentation().join(path);
+            assert!(!path.is_symlink(), "{cited} is the path of an earlier version");
+            let page = read(&path);
             let title = before.strip_suffix("\" in ").and_then(|it| it.rsplit_once('"'));
             if let Some((_, title)) = title {
                 assert!(headings(&page).iter().any(|it| it == title), "{cited} lacks \"{title}\"");
-                titles.push(title.to_owned());
+                sections.push(title.to_owned());
+            }
+            if let Some(anchor) = after.strip_prefix('#').and_then(|it| it.split(' ').next()) {
+                assert!(anchors(&page).contains(anchor), "{cited} lacks #{anchor}");
+                sections.push(anchor.to_owned());
             }
 
             let mut lead = title.map_or(before, |(lead, _)| lead).split_whitespace().rev().take(4);
             assert!(!lead.any(|it| it.starts_with("step")), "a step of {cited} is cited");
         }
     }
-    // One for each way to cite: a literal, a constant, a help text, and the role.
-    for title in [
-        "Firewall rules",
+    // One for each way to cite: an installed page, one in a clone, the role, an example, an alert,
+    // and an alert of the chart.
+    for section in [
         "Without attach",
-        "I was paged twice",
+        "If a replica has no key",
         "When a rolling restart isn't possible",
+        "Roll back",
+        "hushwirepeerdown",
+        "hushwiresidecarsmissing",
     ] {
-        assert!(titles.iter().any(|it| it == title), "the search has missed \"{title}\"");
+        assert!(sections.iter().any(|it| it == section), "the search has missed \"{section}\"");
     }
 }
 
 /// A container or a role can be older than the pages beside it.
 #[test]
 fn titles_that_version_0_14_prints_are_still_on_their_pages() {
+    let tree = Tree::installed();
     for (path, title) in [
         ("docker", "A live cluster"),
         ("docker", "A new cluster"),
@@ -58,29 +70,30 @@ fn titles_that_version_0_14_prints_are_still_on_their_pages() {
         ("troubleshooting", "I was paged twice"),
         ("upgrading", "Repair a container of 0.6 or 0.7"),
     ] {
-        assert!(page(&format!("{path}/README.md")).contains(title), "{path} lacks \"{title}\"");
+        let page = read(&tree.documentation().join(path).join("README.md"));
+        assert!(page.contains(title), "{path} lacks \"{title}\"");
     }
 }
 
-fn page(below_config: &str) -> String {
-    let path = Path::new(ROOT).join("config").join(below_config);
-    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Returns each file that prints messages as one line, with the names of pages replaced by paths.
+/// Returns each file of the code and the examples as one line, with the names of pages replaced by
+/// paths.
 fn messages() -> Vec<String> {
-    let directories =
-        ["src", "config/ansible/roles", "config/debian", "config/kubernetes/chart/templates"];
-    let files = directories.iter().flat_map(|it| files_below(&Path::new(ROOT).join(it)));
+    let files = ["src", "config"].iter().flat_map(|it| files_below(&Path::new(ROOT).join(it)));
+    let files = files.filter(|file| file.extension().is_none_or(|extension| extension != "md"));
     let mut texts = Vec::from_iter(files.map(|file| {
-        let text = fs::read_to_string(file).unwrap().replace("\\\n", "").replace("\\\"", "\"");
-        Vec::from_iter(text.split_whitespace().filter(|word| *word != "///")).join(" ")
+        let text = read(&file).replace("\\\n", "").replace("\\\"", "\"");
+        let words = text.split_whitespace().filter(|word| !["///", "#"].contains(word));
+        Vec::from_iter(words).join(" ")
     }));
 
-    let mut names = vec![("the Ansible guide".to_owned(), "config/ansible/README.md".to_owned())];
+    let mut names = vec![("the Ansible guide".to_owned(), "config/docs/ansible.md".to_owned())];
     for definition in texts.iter().flat_map(|text| text.split("const ").skip(1)) {
         if let Some((name, rest)) = definition.split_once(": &str = \"")
-            && let Some((path, _)) = rest.split_once('"').filter(|it| it.0.ends_with("README.md"))
+            && let Some((path, _)) = rest.split_once('"').filter(|it| it.0.ends_with(".md"))
         {
             names.push((format!("{{{name}}}"), path.to_owned()));
         }

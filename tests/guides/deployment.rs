@@ -13,13 +13,13 @@ use serde_json::{Value, json};
 use crate::guides;
 
 const PAGES: [&str; 7] = [
-    include_str!("../../config/kubernetes/README.md"),
+    include_str!("../../config/docs/kubernetes/README.md"),
     include_str!("../../config/kubernetes/chart/README.md"),
-    include_str!("../../config/kubernetes/gitops/README.md"),
-    include_str!("../../config/kubernetes/migration/README.md"),
-    include_str!("../../config/kubernetes/operations/README.md"),
-    include_str!("../../config/kubernetes/setups/README.md"),
-    include_str!("../../config/kubernetes/sites/README.md"),
+    include_str!("../../config/docs/kubernetes/gitops.md"),
+    include_str!("../../config/docs/kubernetes/migration.md"),
+    include_str!("../../config/docs/kubernetes/operations.md"),
+    include_str!("../../config/docs/kubernetes/setups.md"),
+    include_str!("../../config/docs/kubernetes/sites.md"),
 ];
 
 fn load(text: &str) -> Yaml<'_> {
@@ -412,7 +412,7 @@ fn test_with_promtool(file: &Path) {
 
 #[test]
 fn every_alert_links_to_its_runbook() {
-    let runbook = include_str!("../../config/prometheus/README.md");
+    let runbook = include_str!("../../config/docs/monitoring.md");
     let documents = Yaml::load_from_str(include_str!("../../config/prometheus/alerts.yml"));
     let rules = documents.expect("YAML")[0]["groups"][0]["rules"].clone();
     let rules = rules.as_sequence().expect("rules");
@@ -420,10 +420,7 @@ fn every_alert_links_to_its_runbook() {
     for rule in rules.iter().filter(|rule| !rule.contains_mapping_key("record")) {
         let name = rule["alert"].as_str().expect("a name");
         let link = rule["annotations"]["runbook_url"].as_str().expect("a link");
-        assert!(
-            link.ends_with(&format!("/prometheus/README.md#{}", name.to_lowercase())),
-            "{link}"
-        );
+        assert!(link.ends_with(&format!("/docs/monitoring.md#{}", name.to_lowercase())), "{link}");
         assert!(runbook.contains(&format!("\n### {name}\n")), "{name} has no runbook");
     }
 }

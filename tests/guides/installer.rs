@@ -1,20 +1,33 @@
 //! Checks what `scripts/install.sh` installs and removes, in a temporary directory.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
 use crate::guides::{ROOT, guides};
-use crate::readme::manual_pages;
+use crate::readme::{anchors, manual_pages};
 
 /// A directory to install into.
-struct Tree(TempDir);
+pub(crate) struct Tree(TempDir);
 
 impl Tree {
     fn new() -> Self {
         Self(TempDir::new().unwrap())
+    }
+
+    /// Returns a tree with the files of the packages.
+    pub(crate) fn installed() -> Self {
+        let tree = Self::new();
+        run(tree.installer("/usr", &[]));
+        tree
+    }
+
+    /// Returns the directory of the pages and examples, in a tree that was installed below /usr.
+    pub(crate) fn documentation(&self) -> PathBuf {
+        self.path().join("usr/share/doc/hushwire")
     }
 
     fn path(&self) -> &Path {
@@ -72,31 +85,59 @@ fn installer_removes_the_files_that_it_installed() {
 
 #[test]
 fn every_page_is_installed_with_working_links() {
-    let tree = Tree::new();
-    run(tree.installer("/usr", &[]));
-    let installed = tree.path().join("usr/share/doc/hushwire");
-    let config = Path::new(ROOT).join("config");
-    // The index of config/ is not installed, and the project's README takes its place.
+    let tree = Tree::installed();
+    let (installed, config) = (tree.documentation(), Path::new(ROOT).join("config"));
+    // The README of config/ is not installed, and the project's README takes its place.
     let sources = [guides(), manual_pages().into()].concat();
     for source in sources.iter().filter_map(|path| path.strip_prefix(&config).ok()) {
         let path = installed.join(source);
         let page =
             fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for link in page.split("](").skip(1).filter(|link| !link.starts_with("https://")) {
-            let file = link.split([')', '#']).next().unwrap();
-            let target = path.parent().unwrap().join(file);
-            assert!(target.exists(), "{}: broken link to {file}", path.display());
-            assert_ne!(target, path, "the page links to itself");
+            let link = link.split(')').next().unwrap();
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            assert!(target.exists(), "{}: broken link to {link}", path.display());
+            assert!(file.is_empty() || target != path, "{} links to itself", path.display());
+            let has_anchor = || anchors(&fs::read_to_string(&target).unwrap()).contains(anchor);
+            assert!(anchor.is_empty() || has_anchor(), "{}: no section {link}", path.display());
         }
     }
-    // The guides link to the index for its glossary.
-    assert!(fs::read_to_string(installed.join("README.md")).unwrap().contains("\n## Glossary\n"));
+}
+
+/// Copies of alerts.yml, older launchers and old configurations name these paths.
+#[test]
+fn pages_of_version_0_19_are_replaced_by_links_to_their_successors() {
+    const FOLDERS: &str = "ansible docker docker/driver docker/grafana docker/migration
+        docker/setups kubernetes kubernetes/gitops kubernetes/migration
+        kubernetes/operations kubernetes/setups kubernetes/sites migration
+        migration/haproxy migration/quick-restart network operations pod
+        pod/migration pod/setups pod/sidecar prometheus protocol security
+        standalone systemd timers troubleshooting upgrading";
+    let tree = Tree::new();
+    let folders = FOLDERS.split_whitespace().map(|folder| tree.documentation().join(folder));
+    let old_pages = Vec::from_iter(folders.map(|folder| folder.join("README.md")));
+    for old in &old_pages {
+        fs::create_dir_all(old.parent().unwrap()).unwrap();
+        fs::write(old, "the old text").unwrap();
+    }
+
+    run(tree.installer("/usr", &[]));
+    let docs = tree.documentation().join("docs").canonicalize().unwrap();
+    let mut pages = BTreeSet::new();
+    for old in &old_pages {
+        assert!(fs::read_link(old).is_ok_and(|it| it.is_relative()), "{}", old.display());
+        let page = old.canonicalize().unwrap();
+        assert!(page.starts_with(&docs) && pages.insert(page), "{}", old.display());
+    }
+
+    run(tree.installer("/usr", &["--remove"]));
+    assert!(!tree.documentation().exists());
 }
 
 #[test]
 fn installed_pages_lack_the_names_of_their_blocks() {
-    let tree = Tree::new();
-    run(tree.installer("/usr", &[]));
+    let tree = Tree::installed();
     let mut grep = Command::new("grep");
     grep.args(["--recursive", "<!--"]).arg(tree.path().join("usr/share/doc"));
     let found = grep.output().unwrap();

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::guides::{self, ROOT};
 
 const PAGES: [&str; 7] = [
-    "kubernetes",
+    "kubernetes/README",
     "kubernetes/gitops",
     "kubernetes/migration",
     "kubernetes/operations",
@@ -140,7 +140,7 @@ fn site_file(site: &str, context: &str) -> String {
 }
 
 fn page(name: &str) -> String {
-    fs::read_to_string(Path::new(ROOT).join("config").join(name).join("README.md")).expect(name)
+    fs::read_to_string(Path::new(ROOT).join(format!("config/docs/{name}.md"))).expect(name)
 }
 
 /// Returns the shell blocks that use kubectl, Helm or a name, and the inline commands with a name.

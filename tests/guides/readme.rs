@@ -1,4 +1,4 @@
-//! Checks the READMEs and the map of the code in src/lib.rs.
+//! Checks the pages and the map of the code in src/lib.rs.
 //!
 //! The quick start runs in a temporary directory. It makes new keys, which differ from the printed
 //! ones.
@@ -21,7 +21,7 @@ use crate::shell;
 
 const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
 const README: &str = include_str!("../../README.md");
-const SECURITY: &str = include_str!("../../config/security/README.md");
+const SECURITY: &str = include_str!("../../config/docs/security.md");
 
 /// Also for the tests that plain `cargo test` does not run.
 #[test]
@@ -216,8 +216,8 @@ fn linked_files_and_sections_exist() {
 /// Returns the path and text of each guide and manual page, and of the pages about the tests.
 fn pages() -> Vec<(PathBuf, String)> {
     let tests = files_below(&Path::new(ROOT).join("tests"));
-    let paths = guides::guides().into_iter().chain(tests).filter(|it| it.ends_with("README.md"));
-    let paths = paths.chain(manual_pages());
+    let tests = tests.into_iter().filter(|it| it.ends_with("README.md"));
+    let paths = guides::guides().into_iter().chain(tests).chain(manual_pages());
     paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
@@ -291,7 +291,7 @@ fn contents(page: &str, is_wanted: impl Fn(&Tag) -> bool) -> Vec<String> {
 }
 
 /// Returns the anchors that GitHub gives to a page's headings. It numbers those that repeat.
-fn anchors(page: &str) -> BTreeSet<String> {
+pub(crate) fn anchors(page: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for title in headings(page) {
         let mut slug = title.to_lowercase().replace(' ', "-");

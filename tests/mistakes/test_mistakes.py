@@ -75,7 +75,7 @@ class Generator(unittest.TestCase):
 
 class Checker(unittest.TestCase):
     def test_each_exception_is_a_row_of_the_security_page(self) -> None:
-        guide = (ROOT / "config/security/README.md").read_text()
+        guide = (ROOT / "config/docs/security.md").read_text()
         self.assertCountEqual(re.findall(r"<!-- (row:plaintext-\S+) -->", guide), EXCEPTIONS)
 
     def test_only_data_of_a_machine_on_the_gossip_port_is_gossip(self) -> None:

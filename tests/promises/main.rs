@@ -39,7 +39,7 @@ use support::{manual, seconds, wait_for};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises");
 const LINES: &str = include_str!("lines.txt");
-const UPGRADING: &str = include_str!("../../config/upgrading/README.md");
+const UPGRADING: &str = include_str!("../../config/docs/upgrading.md");
 const COMMANDS: &str = include_str!("commands.txt");
 
 #[test]

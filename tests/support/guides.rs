@@ -33,10 +33,12 @@ pub(crate) fn block(name: &str) -> String {
     found.remove(0)
 }
 
-/// Returns the paths of the README and of all guides in config/.
+/// Returns the paths of the README and of all pages in config/, except the manual pages.
 pub(crate) fn guides() -> Vec<PathBuf> {
-    let mut paths = files_below(&Path::new(ROOT).join("config"));
-    paths.retain(|path| path.ends_with("README.md"));
+    let config = Path::new(ROOT).join("config");
+    let mut paths = files_below(&config);
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    paths.retain(|path| !path.starts_with(config.join("man")));
     paths.push(Path::new(ROOT).join("README.md"));
     paths
 }

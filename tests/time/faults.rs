@@ -1,4 +1,4 @@
-//! A simulation of two machines under random faults, which asserts what config/protocol promises.
+//! A simulation of two machines under random faults, which asserts the protocol page's promises.
 //!
 //! A seed picks the setup and a sequence of faults. Both machines send packets throughout.
 //!

@@ -1,11 +1,11 @@
-# Two Alertmanagers with hushwire in one Kubernetes cluster, without Helm. config/kubernetes/README.md has the
+# Two Alertmanagers with hushwire in one Kubernetes cluster, without Helm. config/docs/kubernetes/README.md has the
 # requirements, and the setup for several clusters. Do not add hostNetwork, which splits the cluster. hostUsers: false
 # needs the device plugin.
 #
 # Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
 # `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.
 #
-# A pod that has joined nobody is Ready, so turn on the alerts: config/kubernetes/setups/README.md has the scrape jobs
+# A pod that has joined nobody is Ready, so turn on the alerts: config/docs/kubernetes/setups.md has the scrape jobs
 # and the rules.
 #
 # To add a replica, first apply its block, its key and its entry in the volume. Raise `replicas` only when

@@ -2,7 +2,7 @@
 # The same pod without Quadlet, for podman 4.3 and later: run once as root.
 # To start the pod at each boot, run `systemctl enable podman-restart`.
 #
-# This script is for existing setups; for a new one, use `hushwire run`, as ../setups/README.md shows.
+# This script is for existing setups; for a new one, use `hushwire run`, as config/docs/run/setups.md shows.
 # To upgrade, load the new image, remove the pod, and run the script again.
 # podman stops the pod's containers in any order, so always stop alertmanager-app first, also before a shutdown. Otherwise, the
 # other members may keep it until it times out, and page late.

@@ -22,7 +22,7 @@ const MARGIN: u64 = 60;
 
 const OTHER_CAUSES: &str = "\
 Most duplicates have other causes. Run `hushwire doctor`, and see \"I was paged
-twice\" in /usr/share/doc/hushwire/troubleshooting/README.md
+twice\" in /usr/share/doc/hushwire/docs/troubleshooting.md
 ";
 
 /// Prints the outages around the time that was `given` with `--at`.

@@ -157,7 +157,7 @@ cluster       1 2 3 4
         say(&mut cluster, 2, 1, Trouble::Deaf);
         cluster.machines[1].through = Some("machine3".into());
         let text = render(&cluster);
-        let page = include_str!("../../../config/troubleshooting/README.md");
+        let page = include_str!("../../../config/docs/troubleshooting.md");
         assert!(page.contains(&format!("\n…\n{text}```\n")), "{text}");
     }
 

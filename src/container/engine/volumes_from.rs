@@ -14,7 +14,7 @@ use crate::sys::file;
 use crate::text::shell;
 
 pub(crate) const GUIDE: &str =
-    "\"Repair a container of 0.6 or 0.7\" in /usr/share/doc/hushwire/upgrading/README.md";
+    "\"Repair a container of 0.6 or 0.7\" in /usr/share/doc/hushwire/docs/upgrading.md";
 /// Where Docker stores the definitions of its containers, by default.
 const CONTAINERS: &str = "/var/lib/docker/containers";
 

@@ -70,8 +70,8 @@ pub(super) fn udp_fix(
     let advice =
         AllowedTraffic::new(facts, status, Direction::In).advice(&firewalls.inbound, &place);
     let guide = match facts.deployment.is_host() {
-        true => "\"Firewall rules\" in /usr/share/doc/hushwire/network/README.md",
-        false => "\"Firewall rules\" in config/network/README.md",
+        true => "\"Firewall rules\" in /usr/share/doc/hushwire/docs/network.md",
+        false => "\"Firewall rules\" in config/docs/network.md",
     };
     format!("{advice}\nFor a machine with another firewall, see {guide}")
 }

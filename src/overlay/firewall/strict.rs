@@ -197,7 +197,7 @@ fn add_destinations(table: &mut Table, addresses: &BTreeSet<IpAddr>, verdict: Ve
 ///
 /// That is a TUN whose group is an odd 24-bit hash. Groups below 4096 don't count, because
 /// operators use small numbers, such as VLAN IDs; one name in 4096 has such a hash. Other VPNs have
-/// a TUN's link type too, which config/security names as an exception.
+/// a TUN's link type too, which the security page names as an exception.
 fn is_other_overlay(link_type: Field, group: Field) -> [Vec<u8>; 3] {
     [
         is(link_type, &libc::ARPHRD_NONE.to_ne_bytes()),

@@ -481,7 +481,7 @@ podman_uninstall() {
   sed -i "s#^Exec=.*#PodmanArgs=$options\nExec=$words#" "$tree$quadlet"
   type_in "$(guide_block block:docker-run-trial)"
   said 'alertmanager, version'
-  type_in "$(awk -F '`' '/<!-- row:quadlet-deploy -->/ { print $2 }' config/docker/setups/README.md)"
+  type_in "$(awk -F '`' '/<!-- row:quadlet-deploy -->/ { print $2 }' config/docs/docker/setups.md)"
   is_whole_within 90
   gets_silence earlier
 

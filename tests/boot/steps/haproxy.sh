@@ -1,4 +1,4 @@
-# Steps that type the migration guide, and config/pod, for members whose gossip passes socat, and HAProxy with mutual TLS.
+# Steps that type the migration guide, and config/docs/run, for members whose gossip passes socat, and HAProxy with mutual TLS.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 

@@ -45,7 +45,7 @@ tls_containers() {
   underlay_was_encrypted 9094
 }
 
-# config/pod sends these members to the quick restart for their second deploy.
+# config/docs/run sends these members to the quick restart for their second deploy.
 run_with_tls() {
   next_step='then a quick restart'
   create_certificate "$THREE_HOSTS"

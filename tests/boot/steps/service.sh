@@ -38,7 +38,7 @@ install_under_firewalld() {
 
 # add_rules_of_guide NAME
 add_rules_of_guide() {
-  grep "<!-- row:rules-$1 -->" config/network/README.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  grep "<!-- row:rules-$1 -->" config/docs/network.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
   on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
 }
 

@@ -1,4 +1,4 @@
-# Steps for the sidecar of config/pod: its guide, its Quadlet pod, and the change to `hushwire run`.
+# Steps for the sidecar of config/docs/run: its guide, its Quadlet pod, and the change to `hushwire run`.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 

@@ -20,7 +20,7 @@ use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
 const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yml");
-const GUIDE: &str = include_str!("../../../config/prometheus/README.md");
+const GUIDE: &str = include_str!("../../../config/docs/monitoring.md");
 const DASHBOARD: &str = include_str!("../../../config/prometheus/dashboard.json");
 
 /// Returns the start of a file whose hushwire listens on this address.

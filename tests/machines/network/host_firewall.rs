@@ -1,5 +1,5 @@
 //! Machines with a firewall of their own that denies by default, and the rules for it in
-//! config/network/README.md.
+//! config/docs/network.md.
 
 use std::io::ErrorKind;
 
@@ -14,7 +14,7 @@ use crate::support::machine::{Machine, filter};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
-const README: &str = include_str!("../../../config/network/README.md");
+const README: &str = include_str!("../../../config/docs/network.md");
 
 #[test]
 fn gossip_passes_ufw_with_the_rules_of_the_readme() {

@@ -1,6 +1,6 @@
 # Prometheus alerting rules for hushwire, for `rule_files`. The scrape job must be named "hushwire".
 #
-# A split cluster is critical, and its causes are warnings. README.md in this directory has the runbooks.
+# A split cluster is critical, and its causes are warnings. The runbooks are in config/docs/monitoring.md.
 #
 # The target labels `namespace` and `hushwire_config` identify a cluster. Two clusters can have the same `instance`,
 # `peer` and `pair`, so no rule may match or aggregate by those alone.
@@ -54,7 +54,7 @@ groups:
           description: >-
             The Alertmanager on {{ $labels.instance }} lists only {{ $value }} members. If the others are running, they
             send duplicate notifications and miss new silences.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiremembersmissing
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiremembersmissing
 
       - alert: HushwireMemberAlone
         # This needs no metric of hushwire, which may be unable to start.
@@ -69,7 +69,7 @@ groups:
           description: >-
             The Alertmanager on {{ $labels.instance }} lists no other member. It may lack silences, and sends duplicate
             notifications if the others are running.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberalone
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirememberalone
 
       - alert: HushwireMemberNotMonitored
         expr: |
@@ -83,7 +83,7 @@ groups:
           description: >-
             The Alertmanager on {{ $labels.instance }} is down, or is not scraped under the same host or pod as hushwire.
             No alert would fire if it left the cluster.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiremembernotmonitored
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiremembernotmonitored
 
       - alert: HushwireDown
         # The second condition excludes a target that has been removed.
@@ -96,7 +96,7 @@ groups:
           description: >-
             hushwire on {{ $labels.instance }} has failed most scrapes for 5 minutes. If it is down, the
             Alertmanager there is isolated and sends duplicate notifications.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredown
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiredown
 
       - alert: HushwireOverlayNotAttached
         expr: max_over_time(hushwire_overlay_attached[2m]) == 0
@@ -108,7 +108,7 @@ groups:
           description: >-
             hushwire is running on {{ $labels.instance }}, but its interface is not ready. The Alertmanager there is
             isolated and sends duplicate notifications.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireoverlaynotattached
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwireoverlaynotattached
 
       - alert: HushwirePeerDown
         # One alert for both machines, whichever can be scraped. Versions before 0.3 have no pairs, and get one each.
@@ -137,7 +137,7 @@ groups:
             {{- range printf "hushwire_peer_trouble == 1 and ignoring (trouble, pair) hushwire_pair_up{%s}" $pair | query }}
             {{ .Labels.instance }} reports the cause "{{ .Labels.trouble }}".{{ end }}
             Unless a third member relays their gossip, expect duplicate notifications.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerdown
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeerdown
 
       - alert: HushwirePeerTrouble
         expr: |
@@ -150,7 +150,7 @@ groups:
           summary: The tunnel to a peer is up but degraded.
           description: >-
             {{ $labels.instance }} reports the problem "{{ $labels.trouble }}" for {{ $labels.peer }}.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeertrouble
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeertrouble
 
       - alert: HushwireTcpFallbackDown
         expr: |
@@ -164,7 +164,7 @@ groups:
           description: >-
             {{ $labels.instance }} has no TCP connection with {{ $labels.peer }}. If UDP is blocked, their Alertmanagers
             send duplicate notifications.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiretcpfallbackdown
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiretcpfallbackdown
 
       - alert: HushwirePeerOnTcpFallback
         expr: |
@@ -178,7 +178,7 @@ groups:
           description: >-
             {{ $labels.instance }} and {{ $labels.peer }} have used their TCP fallback for 15 minutes. If that fails too,
             their Alertmanagers send duplicate notifications.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepeerontcpfallback
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepeerontcpfallback
 
       - alert: HushwireDatagramsLost
         # The second condition excludes large transfers, which lose some datagrams on every busy link.
@@ -193,7 +193,7 @@ groups:
           description: >-
             {{ $value | printf "%.2f" }} datagrams per second are lost from {{ $labels.peer }} to
             {{ $labels.instance }}.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiredatagramslost
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiredatagramslost
 
       # Versions before 0.13 hash only the text, so machines with the same text count as equal too.
       - alert: HushwireConfigInconsistent
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: Machines have different configurations.
           description: hushwire runs with {{ $value }} different configurations. All machines should have the same settings.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwireconfiginconsistent
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwireconfiginconsistent
 
       - alert: HushwireFailedReload
         expr: max_over_time(hushwire_config_last_reload_successful[5m]) == 0
@@ -220,7 +220,7 @@ groups:
         annotations:
           summary: hushwire has rejected its configuration file.
           description: hushwire on {{ $labels.instance }} is still running with its last good configuration.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirefailedreload
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirefailedreload
 
       - alert: HushwireCrashlooping
         # Each reload starts a process too, and a changed file is loaded twice if hushwire watches it and `reload` follows.
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: hushwire is restarting frequently.
           description: hushwire on {{ $labels.instance }} has started {{ $value }} times in the last 15 minutes.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirecrashlooping
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirecrashlooping
 
       - alert: HushwirePacketsRefused
         # Outgoing packets do not count, because a mesh VPN such as Nebula keeps trying its peers' overlay addresses.
@@ -247,7 +247,7 @@ groups:
           summary: The overlay's port filter is rejecting packets.
           description: >-
             {{ $value | printf "%.3f" }} incoming packets per second on {{ $labels.instance }} are not allowed by [filter].
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirepacketsrefused
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirepacketsrefused
 
       - alert: HushwireMemberOutsideOverlay
         # The gauge names the machine whose member is outside. The counter names those that gossip to such a member, even
@@ -264,4 +264,4 @@ groups:
             The Alertmanager on {{ $labels.instance }}
             {{ if $labels.reason }}gossips to another member, which is{{ else }}has its gossip port open{{ end }}
             outside the overlay. Unless strict in [filter] blocks that gossip, silences are sent in plaintext.
-          runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwirememberoutsideoverlay
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirememberoutsideoverlay

@@ -54,7 +54,7 @@ spec:
             description: >-
               Prometheus finds no sidecar of the site {{ .Values.site }} in the namespace {{ .Release.Namespace }}. Without
               it, the Alertmanagers gossip in plaintext, and cannot reach other sites.
-            runbook_url: file:///usr/share/doc/hushwire/prometheus/README.md#hushwiresidecarsmissing
+            runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwiresidecarsmissing
 {{- end }}
 {{- if .Values.dashboard.enabled }}
 {{- $dashboard := .Files.Get "files/dashboard.json" }}

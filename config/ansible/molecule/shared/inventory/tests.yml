@@ -7,7 +7,7 @@ alertmanager:
     alert_resend_seconds: 15
     last_page_seconds: 20
     api: http://127.0.0.1:9093/api/v2
-    guide: "{{ lookup('file', playbook_dir ~ '/../../README.md') }}"
+    guide: "{{ lookup('file', playbook_dir ~ '/../../../docs/ansible.md') }}"
     # The guide's named blocks.
     blocks: "{{ dict(guide | regex_findall('(?s)<!-- (?:copy of )?(block:[a-z-]+) -->.```[a-z]+.(.*?)```')) }}"
     number: "{{ hushwire_address[-1] }}"
