@@ -213,6 +213,19 @@ fn linked_files_and_sections_exist() {
     }
 }
 
+#[test]
+fn index_lists_every_page() {
+    let docs = Path::new(ROOT).join("config/docs");
+    let index = fs::read_to_string(docs.join("README.md")).unwrap();
+    let (tables, _) = index.split_once("\n## Glossary\n").expect("the glossary");
+    let listed = BTreeSet::from_iter(links(tables).iter().map(|link| docs.join(link)));
+    let pages = files_below(&docs);
+    assert!(pages.len() > 1, "no pages found");
+    for page in pages.iter().filter(|page| **page != docs.join("README.md")) {
+        assert!(listed.contains(page), "config/docs/README.md lacks {}", page.display());
+    }
+}
+
 /// Returns the path and text of each guide and manual page, and of the pages about the tests.
 fn pages() -> Vec<(PathBuf, String)> {
     let tests = files_below(&Path::new(ROOT).join("tests"));
