@@ -11,19 +11,21 @@ use serde::{Deserialize, Serialize};
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::deployment::{Advice, Deployment};
+use crate::pages::{MIGRATION_PAGE, RUN_PAGE};
 
-pub(crate) const DOCKER_MIGRATION_PAGE: &str = "/usr/share/doc/hushwire/docs/docker/migration.md";
-pub(crate) const DOCKER_SETUPS_PAGE: &str = "/usr/share/doc/hushwire/docs/docker/setups.md";
-pub(crate) const HAPROXY_PAGE: &str = "/usr/share/doc/hushwire/docs/migration/haproxy.md";
-pub(crate) const QUICK_RESTART_PAGE: &str =
-    "/usr/share/doc/hushwire/docs/migration/quick-restart.md";
-pub(crate) const ROOTLESS_ADVICE: &str = "For rootless Docker or podman, use `hushwire run` instead: /usr/share/doc/hushwire/docs/run/README.md";
-/// The advice for a live cluster in which `strict` was enabled before all members had moved to the
-/// overlay.
-pub(crate) const STRICT_COMES_LAST: &str = "Leave strict out of the file until all members have moved: see \
-    /usr/share/doc/hushwire/docs/migration/README.md";
 const PORT_ON_HOST: &str =
     "no Alertmanager is on the overlay, and a gossip port is open outside the overlay";
+
+/// Returns the advice for a container engine whose socket does not belong to root.
+pub(crate) fn rootless_advice() -> String {
+    format!("For rootless Docker or podman, use `hushwire run` instead: {RUN_PAGE}")
+}
+
+/// Returns the advice for a live cluster in which `strict` was enabled before all members had moved
+/// to the overlay.
+pub(crate) fn strict_comes_last() -> String {
+    format!("Leave strict out of the file until all members have moved: see {MIGRATION_PAGE}")
+}
 
 /// Returns the advice for moving a member to the overlay. On a host it covers both a service and a
 /// container, because the daemon does not know how the member is run.
@@ -140,7 +142,8 @@ impl Warning {
         let text = match outside {
             Outside::CutOff => &format!(
                 "Alertmanager is outside the overlay, and strict blocks its gossip, so it notifies on its own; \
-                 {fix}. If it was in a live cluster, strict came too early. {STRICT_COMES_LAST}"
+                 {fix}. If it was in a live cluster, strict came too early. {}",
+                strict_comes_last()
             ),
             Outside::Plaintext => &format!(
                 "Alertmanager's gossip port is open outside the overlay, so this machine gossips in plaintext; \

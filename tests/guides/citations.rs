@@ -42,7 +42,7 @@ fn cited_pages_and_headings_are_installed() {
     // One for each way to cite: an installed page, one in a clone, the role, an example, an alert,
     // and an alert of the chart.
     for section in [
-        "Without attach",
+        "I was paged twice",
         "If a replica has no key",
         "When a rolling restart isn't possible",
         "Roll back",
@@ -85,17 +85,17 @@ fn messages() -> Vec<String> {
     let files = ["src", "config"].iter().flat_map(|it| files_below(&Path::new(ROOT).join(it)));
     let files = files.filter(|file| file.extension().is_none_or(|extension| extension != "md"));
     let mut texts = Vec::from_iter(files.map(|file| {
-        let text = read(&file).replace("\\\n", "").replace("\\\"", "\"");
+        let text = read(&file).replace("\\\n", "").replace("\\n", " ").replace("\\\"", "\"");
         let words = text.split_whitespace().filter(|word| !["///", "#"].contains(word));
         Vec::from_iter(words).join(" ")
     }));
 
     let mut names = vec![("the Ansible guide".to_owned(), "config/docs/ansible.md".to_owned())];
-    for definition in texts.iter().flat_map(|text| text.split("const ").skip(1)) {
-        if let Some((name, rest)) = definition.split_once(": &str = \"")
-            && let Some((path, _)) = rest.split_once('"').filter(|it| it.0.ends_with(".md"))
-        {
-            names.push((format!("{{{name}}}"), path.to_owned()));
+    for definition in include_str!("../../src/pages.rs").split("const ").skip(1) {
+        if let Some((name, rest)) = definition.split_once(": Page = Page(\"") {
+            let (path, _) = rest.split_once('"').unwrap();
+            names.push((format!("{{{name}}}"), format!("{INSTALLED}docs/{path}")));
+            names.push((format!("{{{name}:#}}"), format!("config/docs/{path}")));
         }
     }
     for text in &mut texts {

@@ -25,10 +25,10 @@ const PARENT_MUST_NOT_NAME: &str =
 
 /// What the facts and the rules of `doctor` may use. None of it does I/O.
 const JUDGE_MAY_USE: &str = "
-    doctor::facts:: doctor::finding:: doctor::judge:: cause:: text::{list, shell, wrap} health::
+    doctor::facts:: doctor::finding:: doctor::judge:: cause:: pages:: text::{list, shell, wrap} health::
     deployment::{Advice, Deployment, Machine, platform::Platform} overlay::Users control::uapi::ClientError
     config::{DEFAULT_GOSSIP_PORT, Errors, Netns, Peer, model::Config, netns::{Selector, is_podman}}
-    container::engine::{Details, volumes_from::{BadReference, GUIDE}}
+    container::engine::{Details, volumes_from::{BadReference, guide}}
     alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT}
     alertmanager::flags::{Flags, Migration, START_DELAY, parse_address, parse_duration} alertmanager::launch::timers::
     alertmanager::{live_cluster::NextStep, memberlist::Alive, observe::{api::Labels, observed::stale}}";

@@ -7,7 +7,7 @@
 use super::{AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
-use crate::health::warning::DOCKER_SETUPS_PAGE;
+use crate::pages::DOCKER_SETUPS_PAGE;
 use crate::text::{flag, shell, wrap};
 
 /// The name that the Compose file gives to a formerly anonymous volume.

@@ -24,11 +24,11 @@ use crate::config::strict::Strict;
 use crate::config::{self, Host, PeerEndpoint, Protocol, ValueError, network, parser, values};
 use crate::deployment::Deployment;
 use crate::overlay;
+use crate::pages::README;
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
 use crate::tunnel::{PrivateKey, PublicKey};
 
-const README: &str = "/usr/share/doc/hushwire/README.md";
 const DEFAULT_FILE_NAME: &str = "hushwire.toml";
 const OTHER_DIRECTORY: &str = "name a file elsewhere, as in --config DIRECTORY/hushwire.toml";
 

@@ -10,6 +10,7 @@ use crate::cli::{Running, variables};
 use crate::control::uapi::{fetch_outages, fetch_status};
 use crate::deployment::Deployment;
 use crate::health::outages::report::{OutageReport, Window};
+use crate::pages::TROUBLESHOOTING_PAGE;
 use crate::text::time::{self, TimeArg};
 
 /// The default of Alertmanager's `group_interval`, in seconds. The window extends this far on both
@@ -19,11 +20,6 @@ const GROUP_INTERVAL: u64 = 300;
 /// Extra seconds at the end of the window. The given time may be accurate only to the minute, and
 /// each further member notifies 15 s later (`--cluster.peer-timeout`).
 const MARGIN: u64 = 60;
-
-const OTHER_CAUSES: &str = "\
-Most duplicates have other causes. Run `hushwire doctor`, and see \"I was paged
-twice\" in /usr/share/doc/hushwire/docs/troubleshooting.md
-";
 
 /// Prints the outages around the time that was `given` with `--at`.
 pub(super) fn run(
@@ -61,7 +57,11 @@ pub(super) fn run(
         .map_err(to_failure)?;
     let text = match as_json {
         true => serde_json::to_string_pretty(&report).map_err(Failure::failed)? + "\n",
-        false if report.is_healthy => render(&report, window, &zone) + OTHER_CAUSES,
+        false if report.is_healthy => format!(
+            "{}Most duplicates have other causes. Run `hushwire doctor`, and see \"I was paged\n\
+             twice\" in {TROUBLESHOOTING_PAGE}\n",
+            render(&report, window, &zone)
+        ),
         false => render(&report, window, &zone),
     };
     out.write_all(text.as_bytes())?;

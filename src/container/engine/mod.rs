@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use crate::config::Netns;
 use crate::config::netns::{self, Container, Selector};
-use crate::health::warning::ROOTLESS_ADVICE;
+use crate::health::warning::rootless_advice;
 use crate::sys::namespace::Namespace;
 use crate::sys::pidfd::PidFd;
 use crate::sys::timed_stream::TimedStream;
@@ -388,7 +388,7 @@ impl<'a> Docker<'a> {
             // The socket belongs to another user, as with rootless Docker.
             ErrorKind::PermissionDenied if geteuid().is_root() => Absent::Denied(format!(
                 "hushwire has no permission to query {program} ({socket}: {error}); it can only use a socket that root owns. \
-                 {ROOTLESS_ADVICE}"
+                 {}", rootless_advice()
             )),
             ErrorKind::PermissionDenied => Absent::Denied(format!(
                 "hushwire has no permission to query {program} ({socket}: {error}); a command needs root, and the \

@@ -10,13 +10,17 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{Absent, Details, Docker};
+use crate::pages::UPGRADING_PAGE;
 use crate::sys::file;
 use crate::text::shell;
 
-pub(crate) const GUIDE: &str =
-    "\"Repair a container of 0.6 or 0.7\" in /usr/share/doc/hushwire/docs/upgrading.md";
 /// Where Docker stores the definitions of its containers, by default.
 const CONTAINERS: &str = "/var/lib/docker/containers";
+
+/// Returns the section and the page that have the steps of the repair.
+pub(crate) fn guide() -> String {
+    format!("\"Repair a container of 0.6 or 0.7\" in {UPGRADING_PAGE}")
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BadReference {

@@ -11,13 +11,13 @@ use crate::config::Netns;
 use crate::config::model::Config;
 use crate::config::netns::{Selector, is_podman};
 use crate::container::engine::Details;
-use crate::container::engine::volumes_from::{BadReference, GUIDE};
+use crate::container::engine::volumes_from::{BadReference, guide};
 use crate::doctor::facts::containers::{
     Container, Containers, MissingDropIn, Setup, UnusableSocket, VolumesFrom,
 };
 use crate::doctor::facts::host::{DRIVER_NETWORK, Host, IdleDriver};
 use crate::doctor::facts::{Facts, Observations};
-use crate::health::warning::{Kind, ROOTLESS_ADVICE};
+use crate::health::warning::{Kind, rootless_advice};
 use crate::text::shell;
 
 const DOCKER_HANGS: &str = "a --volumes-from can hang Docker";
@@ -40,7 +40,8 @@ pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
 
     checks.extend(containers.bad_references.iter().map(bad_reference));
     for name in &containers.stored_self_references {
-        let fix = format!("if Docker's log ends with \"Loading containers: start\", see {GUIDE}");
+        let fix =
+            format!("if Docker's log ends with \"Loading containers: start\", see {}", guide());
         let message = BadReference::Itself.describe(name);
         checks.push(
             Check::failed_here(Cause::VolumesFrom, &message).with_fix(fix).with_risk(DOCKER_HANGS),
@@ -171,7 +172,10 @@ fn driver_fix(driver: &IdleDriver) -> String {
 
 fn unusable_socket(UnusableSocket { unit, path, reason }: &UnusableSocket) -> Check {
     let message = format!("{unit}.service cannot use the socket {}: {reason}", path.display());
-    setup_failure(&message, format!("name a socket that root owns in [docker]. {ROOTLESS_ADVICE}"))
+    setup_failure(
+        &message,
+        format!("name a socket that root owns in [docker]. {}", rootless_advice()),
+    )
 }
 
 /// Returns a failure if the member is missing because hushwire puts the interface into the wrong
@@ -346,7 +350,7 @@ fn bad_reference(VolumesFrom { name, reference, replacement }: &VolumesFrom) -> 
     }
 
     let failure = Check::failed_here(Cause::VolumesFrom, &reference.describe(name))
-        .with_fix(format!("{fix}\nThe steps are under {GUIDE}"));
+        .with_fix(format!("{fix}\nThe steps are under {}", guide()));
     match reference {
         BadReference::Itself => failure.with_risk(DOCKER_HANGS),
         BadReference::Deleted => failure.into_warning(),

@@ -6,6 +6,7 @@ use crate::doctor::facts::Facts;
 use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
 use crate::doctor::facts::ruleset::{Direction, Packet};
 use crate::health::status::Status;
+use crate::pages::NETWORK_PAGE;
 
 /// How to let overlay traffic pass a firewall.
 pub(super) struct OverlayFix {
@@ -70,8 +71,8 @@ pub(super) fn udp_fix(
     let advice =
         AllowedTraffic::new(facts, status, Direction::In).advice(&firewalls.inbound, &place);
     let guide = match facts.deployment.is_host() {
-        true => "\"Firewall rules\" in /usr/share/doc/hushwire/docs/network.md",
-        false => "\"Firewall rules\" in config/docs/network.md",
+        true => format!("\"Firewall rules\" in {NETWORK_PAGE}"),
+        false => format!("\"Firewall rules\" in {NETWORK_PAGE:#}"),
     };
     format!("{advice}\nFor a machine with another firewall, see {guide}")
 }

@@ -4,7 +4,7 @@
 use crate::deployment::{Advice, Deployment, Machine};
 use crate::doctor::facts::alertmanager::{ContainerStart, Starter};
 use crate::doctor::facts::host::ContainerId;
-use crate::health::warning::DOCKER_MIGRATION_PAGE;
+use crate::pages::DOCKER_MIGRATION_PAGE;
 use crate::text::shell;
 
 /// The fix on a host whose Alertmanager cannot be found.

@@ -57,7 +57,7 @@ fn warn_of_bad_volumes_from(warn: Warn) {
         vec!["Docker does not answer, so its containers were not checked for the --volumes-from of earlier guides".to_owned()]
     });
     for problem in problems {
-        warn(&format_args!("{problem}.\nRun `hushwire doctor`, and see {}", volumes_from::GUIDE));
+        warn(&format_args!("{problem}.\nRun `hushwire doctor`, and see {}", volumes_from::guide()));
     }
 }
 

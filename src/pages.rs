@@ -1,0 +1,49 @@
+//! The paths of the pages that messages cite, on a machine with the package and in a clone.
+//!
+//! tests/guides/citations.rs checks that each page is installed, and has the cited headings.
+
+use std::fmt;
+
+/// The quick start. It is installed beside the manual, and is not one of its pages.
+pub(crate) const README: &str = "/usr/share/doc/hushwire/README.md";
+
+pub(crate) const DOCKER_PAGE: Page = Page("docker/README.md");
+pub(crate) const DOCKER_DRIVER_PAGE: Page = Page("docker/driver.md");
+pub(crate) const DOCKER_MIGRATION_PAGE: Page = Page("docker/migration.md");
+pub(crate) const DOCKER_SETUPS_PAGE: Page = Page("docker/setups.md");
+pub(crate) const HAPROXY_PAGE: Page = Page("migration/haproxy.md");
+pub(crate) const KUBERNETES_OPERATIONS_PAGE: Page = Page("kubernetes/operations.md");
+pub(crate) const MIGRATION_PAGE: Page = Page("migration/README.md");
+pub(crate) const NETWORK_PAGE: Page = Page("network.md");
+pub(crate) const QUICK_RESTART_PAGE: Page = Page("migration/quick-restart.md");
+pub(crate) const RUN_PAGE: Page = Page("run/README.md");
+pub(crate) const RUN_MIGRATION_PAGE: Page = Page("run/migration.md");
+pub(crate) const RUN_SETUPS_PAGE: Page = Page("run/setups.md");
+pub(crate) const SIDECAR_PAGE: Page = Page("run/sidecar.md");
+pub(crate) const TROUBLESHOOTING_PAGE: Page = Page("troubleshooting.md");
+pub(crate) const UPGRADING_PAGE: Page = Page("upgrading.md");
+
+/// A page of the manual.
+///
+/// `{}` formats its installed path. `{:#}` formats its path in a clone, for deployments that have
+/// no package.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Page(&'static str);
+
+impl fmt::Display for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parent = if f.alternate() { "config" } else { "/usr/share/doc/hushwire" };
+        write!(f, "{parent}/docs/{}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_has_an_installed_path_and_one_in_a_clone() {
+        assert_eq!(format!("{NETWORK_PAGE}"), "/usr/share/doc/hushwire/docs/network.md");
+        assert_eq!(format!("{NETWORK_PAGE:#}"), "config/docs/network.md");
+    }
+}
