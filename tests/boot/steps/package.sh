@@ -44,6 +44,7 @@ upgrade_from_last_release() {
 
   for package in new last; do
     on_each changes_version "$package"
+    has_documentation_of "$package"
     # This launcher starts from the files that the other version has written.
     use_machine 1
     restart_between_pages 'docker compose up --detach --force-recreate'
@@ -53,6 +54,12 @@ upgrade_from_last_release() {
     on_each type_in 'hushwire doctor'
   done
   nothing_is_lost
+}
+
+# has_documentation_of PACKAGE: nothing of another version is left, even where a link has replaced a file, or a file a link.
+has_documentation_of() {
+  succeeds dpkg-deb --extract "/root/$1.deb" "/root/$1"
+  succeeds diff --recursive --no-dereference {"/root/$1",}/usr/share/doc/hushwire
 }
 
 # Version 0.13 reports no time, and pads its requests for reports without one. Eight more machines of the file never answer.
