@@ -180,13 +180,16 @@ install_files() {
 }
 
 remove_files() {
+  local directory
   [[ -n $root ]] || PATH=$place/bin:$PATH config/debian/prerm remove
   rm -f "$place/bin/hushwire" "$zone" "$root"/etc/systemd/system/*.wants/hushwire{,@*,-containers}.service \
     "$root"/etc/systemd/system/*.wants/hushwire-docker.socket
   (cd "$files" && find . ! -type d -print0) | (cd "$place" && xargs -0 rm -f)
-  # Directories that other programs may use stay, even if they are empty.
+  # Directories that other programs may use stay, even if they are empty. An earlier version lacks some of ours.
   (echo "$place/bin" && cd "$files" && find . -depth -type d -printf "$place/%P\n") |
-    grep -e hushwire -e '\.service\.d$' | xargs -r -d '\n' rmdir --ignore-fail-on-non-empty
+    grep -e hushwire -e '\.service\.d$' | while IFS= read -r directory; do
+    [[ ! -d $directory ]] || rmdir --ignore-fail-on-non-empty "$directory"
+  done
   [[ -n $root ]] || config/debian/postrm remove
   echo "removed from $place; /etc/hushwire stays"
 }

@@ -136,6 +136,14 @@ fn pages_of_version_0_19_are_replaced_by_links_to_their_successors() {
 }
 
 #[test]
+fn installer_removes_a_version_that_lacks_some_directories() {
+    let tree = Tree::installed();
+    fs::remove_dir_all(tree.documentation().join("docs")).unwrap();
+    run(tree.installer("/usr", &["--remove"]));
+    assert!(!tree.documentation().exists());
+}
+
+#[test]
 fn installed_pages_lack_the_names_of_their_blocks() {
     let tree = Tree::installed();
     let mut grep = Command::new("grep");
