@@ -125,6 +125,8 @@ collect_files() {
     "$units"/hushwire*.service "$units"/prometheus-alertmanager.service.d/*.conf "$files/lib/hushwire/alertmanager-args" \
     "$files"/share/doc/hushwire/examples/hushwire.service.d/*.conf
   sed -i "s#/usr/share/doc#$prefix/share/doc#" "$files/share/doc/hushwire/prometheus/alerts.yml"
+  # The comments of the examples name their pages in a clone.
+  find "$files/share/doc/hushwire" -type f ! -name '*.md' -exec sed -i "s#config/docs/#$prefix/share/doc/hushwire/docs/#" {} +
   # Each unit has a template for /etc/hushwire/NAME.toml.
   for unit in hushwire hushwire-firewall; do
     sed "/^#/!{$INSTANCE}" "$units/$unit.service" >"$units/$unit@.service"
