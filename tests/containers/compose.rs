@@ -1,4 +1,4 @@
-//! The sidecar's Compose files and commands in config/pod, on a machine without the package.
+//! The sidecar's Compose files and its guide's commands, on a machine without the package.
 
 use crate::operator::Operator;
 use crate::support::docker::{ALERTMANAGER, Docker};

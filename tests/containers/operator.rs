@@ -83,7 +83,7 @@ impl<'lab> Operator<'lab> {
         self.machine.run("sh", &["-ec", &script(command)])
     }
 
-    /// Creates this machine's key as the `run` guide does for machine1, and returns what that prints.
+    /// Creates this machine's key as the guide does for machine1, and returns what that prints.
     #[track_caller]
     pub(crate) fn create_key(&self) -> String {
         self.machine.run("install", &[static_binary(), "/usr/local/bin/hushwire"]);

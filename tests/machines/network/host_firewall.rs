@@ -14,10 +14,10 @@ use crate::support::machine::{Machine, filter};
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
 use crate::support::{millis, seconds, wait_for};
 
-const README: &str = include_str!("../../../config/docs/network.md");
+const PAGE: &str = include_str!("../../../config/docs/network.md");
 
 #[test]
-fn gossip_passes_ufw_with_the_rules_of_the_readme() {
+fn gossip_passes_ufw_with_the_rules_of_the_page() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         let machine = lab.machine(number);
@@ -29,7 +29,7 @@ fn gossip_passes_ufw_with_the_rules_of_the_readme() {
     });
 }
 
-/// The package installs the zone for hush0, so the README only has a reload for it.
+/// The package installs the zone for hush0, so the page only has a reload for it.
 #[test]
 fn gossip_passes_firewalld_with_the_zone_of_the_package() {
     let lab = Lab::new(2);
@@ -67,7 +67,7 @@ fn gossip_passes_firewalld_with_the_zone_of_the_package() {
 }
 
 #[test]
-fn gossip_passes_nftables_with_the_rules_of_the_readme() {
+fn gossip_passes_nftables_with_the_rules_of_the_page() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         let table = "table inet host { chain input { type filter hook input priority filter; policy drop; \
@@ -82,7 +82,7 @@ fn gossip_passes_nftables_with_the_rules_of_the_readme() {
 }
 
 #[test]
-fn gossip_passes_iptables_with_the_rules_of_the_readme() {
+fn gossip_passes_iptables_with_the_rules_of_the_page() {
     let lab = Lab::new(2);
     (1..=2).for_each(|number| shell(lab.machine(number), &iptables("iptables", "INPUT")));
     cluster_forms_with(&lab, "iptables -I INPUT -i hush0 -j ACCEPT", |machine| {
@@ -386,10 +386,10 @@ fn wait_for_trouble(tunnel: &Tunnel<'_>, peer: &str, expected: Option<Trouble>) 
     });
 }
 
-/// Returns the rules for a firewall from the README's table.
+/// Returns the rules for a firewall from the page's table.
 fn rules(firewall: &str) -> Vec<&'static str> {
-    let row = README.lines().find(|line| line.starts_with(&format!("| {firewall} | `")));
-    row.expect("the README has a row").split('`').skip(1).step_by(2).collect()
+    let row = PAGE.lines().find(|line| line.starts_with(&format!("| {firewall} | `")));
+    row.expect("the page has a row").split('`').skip(1).step_by(2).collect()
 }
 
 fn shell(machine: &Machine, command: &str) {

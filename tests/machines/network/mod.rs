@@ -3,7 +3,7 @@
 //! - [`names`]: the names of [`hosts`] as endpoints; [`endpoints`]: several of one machine
 //! - [`tcp`]: UDP is dropped, and TCP connections carry the gossip; [`proxy`]: through an HTTP
 //!   proxy
-//! - [`host_firewall`]: ufw, firewalld and nftables that deny by default, with the README's rules
+//! - [`host_firewall`]: ufw, firewalld and nftables that deny by default, with the guide's rules
 //! - [`vpn`]: another VPN has routes and policies for overlay addresses
 //! - [`uplinks`]: the default route moves to another uplink
 //! - [`networks`]: hosts behind a peer
