@@ -22,6 +22,7 @@ sidecar_live_cluster() {
 # Docker starts the two containers in any order, so it restarts several times.
 sidecar_new_cluster() {
   with_sidecars "$hushwire"
+  on_each pod_is_healthy
   trial_bypasses_shell block:sidecar-script-trial
   for _ in {1..10}; do
     restart docker
@@ -81,6 +82,7 @@ sidecar_to_run() {
   has_sidecar=false
   on_each change_to_run
   on_each type_pod_block block:run-check
+  on_each pod_is_healthy
   nothing_is_lost
 }
 
@@ -114,7 +116,6 @@ with_sidecars() {
   on_each with_shipped_file alertmanager-owns.yml
   on_each build_hushwire_image "$1"
   start_new_pod_cluster
-  on_each pod_is_healthy
   on_each install_sidecar_unit
 }
 
