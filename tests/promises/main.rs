@@ -1,4 +1,4 @@
-//! Users of versions 0.1 to 0.19 wrote configuration, commands, names of files, chart values and
+//! Users of versions 0.1 to 0.20 wrote configuration, commands, names of files, chart values and
 //! Rust, and those versions left files behind. All of it goes on working.
 //!
 //! This folder has them, each with the version that allowed it. `../cli/config_files/` has whole
