@@ -123,6 +123,38 @@ firewall_without_hushwire() {
   no_plaintext
 }
 
+# systemd breaks an ordering cycle by deleting a job at random, so a boot would fail only by chance. This machine has
+# every order of ours: the package's, those of `attach`, and the examples'.
+boot_order() {
+  local examples=/usr/share/doc/hushwire/examples
+  with_attached_debian_member
+  succeeds cp --recursive $examples/{alertmanager-netns.service,hushwire.service.d} "$UNITS"
+  succeeds cp --recursive --no-target-directory $examples/alertmanager.service.d "$UNITS/$DEBIAN.service.d"
+  printf '%s\n' ExecStart=/bin/true '[Unit]' DefaultDependencies=no After=systemd-networkd-wait-online.service \
+    'Before=network-online.target sysinit.target' | unit cloud-init
+  succeeds systemctl enable cloud-init systemd-networkd-wait-online nftables ufw docker hushwire-docker.socket hushwire@office
+  has_no_cycle "Debian's nftables.service"
+
+  printf '%s\n' ExecStart=/bin/true '[Unit]' {Wants,After}=network-online.target | unit nftables
+  succeeds systemctl reenable nftables
+  has_no_cycle 'an nftables.service that waits for the network'
+  unit nftables <<<ExecStart=/bin/true
+  has_no_cycle 'an nftables.service with the default order'
+
+  printf '%s\n' '[Unit]' Wants=network-online.target 'After=network-online.target remote-fs.target docker.service' \
+    >"$tree$UNITS/$DEBIAN.service.d/late.conf"
+  # firewalld has a cycle with that cloud-init even without us.
+  succeeds systemctl disable nftables cloud-init
+  succeeds systemctl enable firewalld
+  has_no_cycle 'firewalld, and an Alertmanager that starts after Docker'
+}
+
+# has_no_cycle SETUP: `verify` exits with 0 despite a cycle.
+has_no_cycle() {
+  succeeds systemd-analyze verify --man=no --generators=yes default.target
+  ! grep --quiet 'ordering cycle' "$work/said" || fail "with $1: $(<"$work/said")"
+}
+
 # Alertmanager does not wait for a hushwire whose port another program has. That one starts again until the port is free.
 taken_port() {
   with_current_settings
