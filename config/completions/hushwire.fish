@@ -97,7 +97,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l config -d '
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l json -d 'Print JSON, for scripts'
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The name of this machine, for people and for Alertmanager [default: HOST up to its first dot]' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'An overlay address that no other machine has; may be repeated' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'A new address for the tunnel, from a subnet that your network does not use; may be repeated' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'An endpoint to use instead of HOST; may be repeated. It is UDP, unless `tcp:` precedes it. Behind NAT, give --name and neither HOST nor an endpoint' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out for a live cluster, until all members have moved' -r

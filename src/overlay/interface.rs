@@ -12,7 +12,9 @@ use super::routing::{ipsec, policy_rules};
 use super::{Error, Overlay, group};
 use crate::net::ip::is_single;
 use crate::sys::namespace::Namespace;
-use crate::sys::netlink::{Netlink, attribute, bytes_at, message, number, octets, text, value};
+use crate::sys::netlink::{
+    Netlink, attribute, bytes_at, message, number, octets, parse_text, text, value,
+};
 
 // Missing in the `libc` crate.
 const IFLA_INET6_ADDR_GEN_MODE: u16 = 8;
@@ -509,6 +511,27 @@ pub(super) fn with_address(
     )
 }
 
+/// Returns an interface that has this address, unless it is a TUN or WireGuard interface.
+///
+/// Unlike in [`with_address`], loopback, dummies and interfaces that are down count: a machine's
+/// address may be routed to the first two, and the last may come up.
+pub(crate) fn non_tunnel_with_address(ip: IpAddr) -> Option<String> {
+    let kernel = Netlink::route().ok()?;
+    let addresses = addresses(&kernel, [0; 4]).ok()?.into_iter();
+    addresses.filter(|(_, address)| address.net.addr() == ip).find_map(|(index, _)| {
+        let link = kernel.request(&link_request(0, index)).ok()?.concat();
+        let attributes = link.get(16..)?;
+        // A TAP interface has the kind "tun" too, but the link type of Ethernet.
+        let is_tunnel = matches!(link_kind(attributes), Some(b"tun\0" | b"wireguard\0"))
+            && u16::from_ne_bytes(bytes_at(&link, 2).ok()?) == libc::ARPHRD_NONE;
+        value(attributes, libc::IFLA_IFNAME).filter(|_| !is_tunnel).map(parse_text)
+    })
+}
+
+fn link_kind(attributes: &[u8]) -> Option<&[u8]> {
+    value(value(attributes, libc::IFLA_LINKINFO)?, libc::IFLA_INFO_KIND)
+}
+
 fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
     let mask = attribute(libc::IFLA_EXT_MASK, &libc::RTEXT_FILTER_SKIP_STATS.to_ne_bytes());
     message(libc::RTM_GETLINK, flags, &[&[0; 4], &index, &[0; 8], &mask])
@@ -519,8 +542,7 @@ fn link_request(flags: i32, index: [u8; 4]) -> Vec<u8> {
 fn parse_link(link: &[u8], wanted: i32) -> Option<Link> {
     let attributes = link.get(16..)?;
     let flags = i32::from_ne_bytes(bytes_at(link, 8).ok()?);
-    let kind =
-        value(attributes, libc::IFLA_LINKINFO).and_then(|info| value(info, libc::IFLA_INFO_KIND));
+    let kind = link_kind(attributes);
     if flags & wanted != wanted || flags & libc::IFF_LOOPBACK != 0 || kind == Some(b"dummy\0") {
         return None;
     }

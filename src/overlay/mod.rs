@@ -38,6 +38,7 @@ pub(crate) use firewall::tables::{install_firewall_with_strict, installed_strict
 pub use firewall::{ALL_TABLES, table_name};
 pub(crate) use foreign::addresses_of_others_in;
 pub use foreign::{addresses_of_others, is_hushwires};
+pub(crate) use interface::non_tunnel_with_address;
 pub use reconciler::Reconciler;
 pub(crate) use routing::ipsec::changes as ipsec_changes;
 

@@ -49,7 +49,8 @@ Examples, on the first machine and on each other one:
 
 Exit codes:
   0  the key is written and the block is printed
-  1  a key exists, or key or block cannot be written; nothing was changed
+  1  a key exists, the address is in use, or key or block cannot be written;
+     nothing was changed
   2  invalid arguments; nothing was changed"
 )]
 pub(crate) struct InitArgs {
@@ -61,7 +62,7 @@ pub(crate) struct InitArgs {
     /// first dot]
     #[arg(long, value_name = "NAME", value_parser = values::machine_name)]
     pub(crate) name: Option<String>,
-    /// An overlay address that no other machine has; may be repeated
+    /// A new address for the tunnel, from a subnet that your network does not use; may be repeated
     #[arg(long, value_name = "ADDRESS", required = true, value_parser = single_address)]
     pub(crate) address: Vec<IpNet>,
     /// An endpoint to use instead of HOST; may be repeated. It is UDP, unless `tcp:` precedes
@@ -161,6 +162,7 @@ pub(super) fn run(
     let config = arguments.file.path();
     require_file(config)?;
     require_default_key(config, deployment)?;
+    require_new_addresses(&arguments.address)?;
 
     // Look for an existing key wherever the service would. If the service gets its key from a
     // secret store, it would ignore a new key file.
@@ -287,6 +289,23 @@ fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Fai
         named.display(),
         key = shell::quote(&path)
     )))
+}
+
+/// Refuses an address that this machine already has. With each machine's real address in the shared
+/// file, the firewall would block all traffic between them.
+///
+/// A tunnel's address is accepted, because hushwire may be about to replace that tunnel.
+fn require_new_addresses(addresses: &[IpNet]) -> Result<(), Failure> {
+    for address in addresses.iter().map(IpNet::addr) {
+        if let Some(interface) = overlay::non_tunnel_with_address(address) {
+            return Err(Failure::failed(format_args!(
+                "{interface} already has the address {address}\n\
+                 --address takes a new address for the tunnel, from a subnet that your network does not use. \
+                 hushwire blocks that address outside the tunnel. Nothing was changed."
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into

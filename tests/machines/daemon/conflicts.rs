@@ -1,9 +1,10 @@
 //! Other programs on the machine have a name, a port or an address that the configuration gives to
 //! hushwire.
 
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab, overlay};
-use crate::support::tunnel::{Identity, Tunnel, shared_file};
-use crate::support::{in_musl_wording, seconds, wait_for};
+use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, in_musl_wording, seconds, wait_for};
 
 /// Returns the warnings of `hushwire check`, which must accept the file.
 #[track_caller]
@@ -198,4 +199,46 @@ fn changes_of_other_interfaces_do_not_make_the_parent_list_them_all() {
     let requests: Vec<_> = trace.lines().filter(|line| line.contains("RTM_GETLINK")).collect();
     assert!(!requests.is_empty(), "{trace}");
     assert_eq!(requests.iter().find(|request| request.contains("NLM_F_DUMP")), None);
+}
+
+/// With each machine's real address in the shared file, the firewall would cut them off from each
+/// other.
+#[test]
+fn init_refuses_an_address_of_this_machine_unless_a_tunnel_has_it() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    for command in [
+        "addr add 198.51.100.1/32 dev lo",
+        "link add down0 type bridge",
+        "addr add 2001:db8:9::1/64 dev down0",
+        "tuntap add tap0 mode tap",
+        "addr add 203.0.113.1/24 dev tap0",
+        "tuntap add wg0 mode tun",
+        "addr add 10.99.0.1/24 dev wg0",
+        "link set wg0 up",
+    ] {
+        machine.ip(command);
+    }
+    let scratch = Scratch::new("init");
+    let directory = scratch.path().join("new");
+    let config = format!("--config={}/hushwire.toml", directory.display());
+    let init = |address| {
+        let addresses = ["--address", "fd99::1", "--address", address];
+        machine.attempt(HUSHWIRE, &[&["init", "machine1.test", &config][..], &addresses].concat())
+    };
+
+    for (address, interface) in [
+        ("192.0.2.1", "eth0"),
+        ("198.51.100.1", "lo"),
+        ("2001:db8:9::1", "down0"),
+        ("203.0.113.1", "tap0"),
+    ] {
+        let output = init(address);
+        assert_eq!(output.status.code(), Some(1), "{address}");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_says(&said, &format!("{interface} already has the address {address}"));
+        assert_says(&said, "--address takes a new address for the tunnel");
+        assert!(output.stdout.is_empty() && !directory.exists(), "{address}");
+    }
+    assert!(init("10.99.0.1").status.success());
 }

@@ -10,7 +10,9 @@ argument_specs:
       - Fills the group C(hushwire_members), in the order in which step 2 must take the machines.
     options: &shared
       hushwire_address:
-        description: Overlay address of this machine, which no other machine has.
+        description:
+          - A new address for this machine's end of the tunnel, from a subnet that your network does not use.
+          - Never give the machine's real address. hushwire would block all traffic between the machines, also ssh.
         required: true
       hushwire_network:
         description:
