@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ValueError, quoted};
 use super::netns::Netns;
-use super::service::chmod_hint;
+use super::service::access_hint;
 use super::text::{self, OWN_NETNS};
 use crate::sys::file;
 
@@ -48,7 +48,7 @@ pub(super) fn append(shared: &str, config: &Path) -> Result<String, ValueError> 
 
     let bytes = file::read(&path, file::MAX_LEN).map_err(|error| {
         let hint = match error.kind() {
-            ErrorKind::PermissionDenied => chmod_hint(&path),
+            ErrorKind::PermissionDenied => access_hint(&path),
             _ => None,
         };
         ValueError::new(format!("{} cannot be read: {error}", path.display()))

@@ -17,7 +17,7 @@ use super::model::{Config, KeyFiles};
 use super::netns::{DOCKER_SOCKET, Netns};
 use super::preshared::Preshared;
 use super::section::{Section, boolean, number};
-use super::service::chmod_hint;
+use super::service::access_hint;
 use super::strict::{self, Strict};
 use super::syntax::document;
 use super::{Interface, Mtu, Rule, own_netns, settings_hash, text, values};
@@ -67,7 +67,7 @@ fn report_read_error(path: &Path, text: Result<String, ValueError>) -> Result<St
 fn read_text(path: &Path) -> Result<String, ValueError> {
     let bytes = file::read(path, file::MAX_LEN).map_err(|error| {
         let hint = match error.kind() {
-            io::ErrorKind::PermissionDenied => chmod_hint(path),
+            io::ErrorKind::PermissionDenied => access_hint(path),
             io::ErrorKind::NotFound => Some(MISSING_FILE_HINT.to_owned()),
             _ => None,
         };

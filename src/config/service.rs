@@ -3,7 +3,7 @@
 //! `check` runs as root, which can read all files. The service may run as an unprivileged user.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Report, ValueError};
@@ -35,10 +35,10 @@ impl ServiceUser {
         }
 
         let netns = Netns::path_beside(report.path);
-        if let Some(hint) = chmod_hint(report.path) {
+        if let Some(hint) = access_hint(report.path) {
             let problem = format!("{}.service cannot read this file", self.name);
             report.add(None, ValueError::new(problem).hint(hint));
-        } else if let Some(hint) = chmod_hint(&netns) {
+        } else if let Some(hint) = access_hint(&netns) {
             let problem = format!("{}.service cannot read {}", self.name, netns.display());
             report.add(None, ValueError::new(problem).hint(hint));
         }
@@ -103,22 +103,41 @@ impl ServiceUser {
     }
 }
 
-/// Returns a hint with the commands that make a configuration world-readable; `None` if it already
-/// is. The commands are safe to run, because a configuration contains no secrets.
-pub(super) fn chmod_hint(configuration: &Path) -> Option<String> {
+/// Returns a hint on how to make a configuration world-readable; `None` if it already is.
+///
+/// A configuration contains no secrets, but other files in a user's directory may.
+pub(super) fn access_hint(configuration: &Path) -> Option<String> {
     let path = std::path::absolute(configuration).unwrap_or_default();
     let mut commands = Vec::new();
+    let mut outermost_private = None;
     for part in path.ancestors() {
-        // Skip a path that an inaccessible directory hides. A later iteration adds the command for
-        // that directory.
+        // Skip a path that an inaccessible directory hides. A later iteration handles that
+        // directory.
         let Ok(metadata) = fs::metadata(part) else { continue };
         let (needed, change) = if metadata.is_dir() { (0o1, "a+x") } else { (0o4, "a+r") };
-        if metadata.permissions().mode() & needed == 0 {
-            commands.push(format!("`chmod {change} {}`", shell::quote(part)));
+        if metadata.mode() & needed != 0 {
+            continue;
         }
+        // chmod would follow a link.
+        let real = part.canonicalize().unwrap_or_else(|_| part.to_owned());
+        if metadata.is_dir() && is_private(&real, metadata.uid()) {
+            outermost_private = Some(real);
+        }
+        commands.push(format!("`chmod {change} {}`", shell::quote(part)));
     }
 
+    if let Some(directory) = outermost_private {
+        let directory = shell::quote(directory);
+        return Some(format!("move the files out of {directory}, which is a private directory"));
+    }
     // Keep the text before the commands short, so that a command fits on the first line without
     // being wrapped.
     (!commands.is_empty()).then(|| format!("it holds no secrets: run {}", text::list(&commands)))
+}
+
+/// Returns true if a directory is a user's own, and not the system's.
+fn is_private(directory: &Path, owner: u32) -> bool {
+    // /root is a link on systems with a read-only root, such as Fedora CoreOS.
+    let is_in = |top| fs::canonicalize(top).is_ok_and(|top| directory.starts_with(top));
+    !directory.starts_with("/etc/hushwire") && (owner != 0 || is_in("/root") || is_in("/home"))
 }

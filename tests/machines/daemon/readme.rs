@@ -122,7 +122,7 @@ fn error_says_how_to_make_a_key_readable() {
             "private.key",
             "home",
         ),
-        (format!("cp -p * .. && cd .. && {up}"), "hushwire.toml:", "`chmod a+x "),
+        (format!("cp -p * .. && cd .. && {up}"), "hushwire.toml:", "move the files out of"),
         (format!("chown {USER} psk; {up}"), "psk", "`chown root`"),
         (format!("chown {USER} private.key; {up}"), "private.key", "`chown root`"),
     ] {
@@ -131,5 +131,33 @@ fn error_says_how_to_make_a_key_readable() {
             error.contains(&format!("{file} cannot be read")) && error.contains(hint),
             "{error}"
         );
+    }
+}
+
+#[test]
+fn error_never_advises_opening_a_private_directory() {
+    let lab = Lab::new(1);
+    let terminal = Terminal::open(lab.machine(1));
+    let as_service = "setpriv --reuid 1001 --regid 1001 --clear-groups /var/lib/binary";
+    // Only this machine sees the mounts.
+    terminal.type_in(&format!(
+        "install hushwire /var/lib/binary && mount -t tmpfs -o mode=700 root /root &&
+        mount -t tmpfs -o mode=755 etc /etc && ln -s /root /etc/link &&
+        install -d -m 700 /root/trial /var/lib/site &&
+        install -d -m 700 -o {USER} /etc/hushwire && install -d -m 700 -o 110 /var/lib/prometheus"
+    ));
+    for (directory, advice) in [
+        ("/root", "move the files out of /root,"),
+        ("/root/trial", "move the files out of /root,"),
+        ("/etc/link", "move the files out of /root,"),
+        ("/var/lib/prometheus", "move the files out of /var/lib/prometheus,"),
+        ("/etc/hushwire", "`chmod a+x /etc/hushwire`"),
+        ("/var/lib/site", "`chmod a+x /var/lib/site`"),
+    ] {
+        let file = format!("{directory}/hushwire.toml");
+        let error =
+            terminal.type_failing(&format!("touch {file}; {as_service} check --config {file}"));
+        assert!(error.contains(advice), "{error}");
+        assert_eq!(error.contains("chmod"), advice.contains("chmod"), "{error}");
     }
 }
