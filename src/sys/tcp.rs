@@ -32,9 +32,12 @@ pub fn listen(port: u16, fwmark: u32) -> io::Result<TcpListener> {
     };
     listened.map_err(|error| {
         let hint = match error.raw_os_error() {
+            // Linux may give the port to any outgoing connection, such as one of Prometheus. Not
+            // every kernel supports `ss -K`.
             Some(libc::EADDRINUSE) => format!(
-                "stop the process that uses it (`ss -tanp 'sport = :{port}'` shows it), or change the port in this \
-                 machine's endpoint in your copy of the file, and roll that out"
+                "if an outgoing connection has the port (`ss -tanp 'sport = :{port}'` shows it), close it with \
+                 `ss -K -t 'sport = :{port}'`. If the port stays in use, stop the process that has it, or change the \
+                 port in this machine's endpoint in your copy of the file, and roll that out"
             ),
             Some(libc::EACCES) => LOW_PORT_FIX.to_owned(),
             _ => "change the port in this machine's endpoint in your copy of the file, and roll that out".to_owned(),

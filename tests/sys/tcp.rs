@@ -25,6 +25,9 @@ fn port_is_open_for_both_families_and_its_connections_have_the_mark() {
         assert_eq!(getsockopt(&opened, Mark).unwrap(), 7);
         let error = tcp::listen(443, 0).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::AddrInUse);
-        assert!(error.to_string().contains("(`ss -tanp 'sport = :443'` shows it)"), "{error}");
+        let text = error.to_string();
+        let (first, _) = text.split_once("stop the process").expect("the last resort");
+        assert!(first.contains("(`ss -tanp 'sport = :443'` shows it)"), "{error}");
+        assert!(first.contains("`ss -K -t 'sport = :443'`"), "{error}");
     });
 }
