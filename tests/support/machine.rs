@@ -213,3 +213,10 @@ pub(crate) fn filter(machine: &Machine, hook: &str, rule: &str) {
     let chain = format!("chain {hook} {{ type filter hook {hook} priority filter; {rule}; }}");
     machine.run("nft", &[&format!("table inet host {{ {chain}; }}")]);
 }
+
+/// Returns the packets that each `counter` in the rules of [`filter`] has counted.
+pub(crate) fn counted_packets(machine: &Machine) -> Vec<u64> {
+    let rules = machine.run("nft", &["list table inet host"]);
+    let counts = rules.split("counter packets ").skip(1).filter_map(|it| it.split(' ').next());
+    counts.map(|count| count.parse().expect("a number")).collect()
+}

@@ -14,7 +14,8 @@
 //! chain to_host { ip daddr { every overlay address } return; jump clear }
 //! chain gossip  { ip saddr { networks } jump host; ip daddr { networks } jump to_host
 //!                 tcp dport 9094 accept; tcp sport 9094 … accept
-//!                 udp sport 9094 udp dport 9094 accept; udp dport 9094 jump ask
+//!                 udp sport 9094 udp dport 9094 accept; udp dport 9094 udp length 8 accept
+//!                 udp dport 9094 jump ask
 //!                 icmp … accept; udp sport 9094 jump answer }
 //! chain gossip0 { the same for peers with rules of their own; `gossip` has a goto for
 //!                 their addresses }
@@ -27,7 +28,7 @@ use libc::{IPPROTO_ICMP as ICMP, IPPROTO_ICMPV6 as ICMP6, IPPROTO_TCP as TCP, IP
 
 use super::nftables::{
     ACCEPT, CT_DIRECTION, DADDR, DPORT, DROP, Field, ICMP_TYPE, L4PROTO, OIFGROUP, PORTS, RETURN,
-    SADDR, SPORT, Table, goto, is, is_between, is_later_fragment, is_not_initial_syn,
+    SADDR, SPORT, Table, UDP_LENGTH, goto, is, is_between, is_later_fragment, is_not_initial_syn,
     is_remembered, jump, remember,
 };
 use super::own_addresses;
@@ -39,6 +40,8 @@ use crate::overlay::Overlay;
 /// to such a request is accepted.
 const REQUEST_SET: &str = "asked";
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+
+const UDP_HEADER_LEN: u16 = 8;
 
 /// Types of ICMP and ICMPv6 messages, each range with its protocol.
 type IcmpTypes = [(i32, RangeInclusive<u8>)];
@@ -222,6 +225,10 @@ fn allow_udp(table: &mut Table, ports: &RangeInclusive<u16>, gossip_ports: &[u16
     for port in gossip_ports.iter().filter(|port| ports.contains(port)) {
         let port_pair = [port.to_be_bytes(); 2].concat();
         table.rule(&[udp.clone(), is(PORTS, &port_pair)], ACCEPT);
+        // An egress probe is empty, and gets no reply. Each has a new source port, so remembering
+        // it would keep changing the ruleset, which configuration management treats as drift.
+        let is_empty = is(UDP_LENGTH, &UDP_HEADER_LEN.to_be_bytes());
+        table.rule(&[udp.clone(), is(DPORT, &port.to_be_bytes()), is_empty], ACCEPT);
     }
     table.rule(&[udp, is_port_in(DPORT, ports)], jump("ask"));
 }

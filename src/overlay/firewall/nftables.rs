@@ -84,6 +84,8 @@ pub const SPORT: Field = ("payload", &[TRANSPORT, 0, 2]);
 pub const DPORT: Field = ("payload", &[TRANSPORT, 2, 2]);
 /// The source port, then the destination port.
 pub const PORTS: Field = ("payload", &[TRANSPORT, 0, 4]);
+/// The length of a UDP datagram, with its header.
+pub(super) const UDP_LENGTH: Field = ("payload", &[TRANSPORT, 4, 2]);
 pub const ICMP_TYPE: Field = ("payload", &[TRANSPORT, 0, 1]);
 const NFPROTO: Field = ("meta", &[libc::NFT_META_NFPROTO]);
 /// An address field, for IPv4 and for IPv6.

@@ -3,9 +3,12 @@
 
 use std::time::Instant;
 
+use crate::support::alertmanager::Alertmanager;
 use crate::support::lab::{Family, Lab};
-use crate::support::machine::Machine;
-use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
+use crate::support::machine::{Machine, counted_packets, filter};
+use crate::support::tunnel::{
+    GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file, wait_for_cluster,
+};
 use crate::support::{median_and_worst, millis, seconds, wait_for};
 
 /// Tables of earlier versions and of another interface name, as a saved rule set has them. All drop
@@ -51,6 +54,23 @@ fn saved_rule_set_can_be_loaded_at_any_time() {
         machine.wait_for_echo("10.99.0.2");
     }
     assert_eq!(machine.run("nft", &["list", "tables", "ip"]), "table ip own\n");
+}
+
+/// Configuration management reloads the host's firewall whenever this text has changed.
+#[test]
+fn rule_set_stays_the_same_beside_an_idle_cluster() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let identities = Identity::all(2, Family::V4, &[Family::V4, Family::V6]);
+    let tunnels = Tunnel::start_all_with(&lab, GOSSIP_ONLY, &identities);
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    wait_for_cluster(&tunnels[0]);
+
+    let rule_set = || machine.run("nft", &["--stateless", "list", "ruleset"]);
+    filter(machine, "output", "udp dport 9094 udp length 8 counter");
+    let before = rule_set();
+    wait_for("two egress probes", seconds(30), || (counted_packets(machine)[0] >= 2).then_some(()));
+    assert_eq!(rule_set(), before);
 }
 
 mod timed {

@@ -124,6 +124,8 @@ fn tunnel_passes_only_what_the_filter_allows_and_replies_to_it() {
         local  udp          own:4001      peer:53        hush0  passes
         hush0  udp          peer:53       own:4001       local  passes
         hush0  udp          peer:53       own:4002       local  dropped refused_in
+        local  udp          own:4003      peer:9094      hush0  passes
+        hush0  udp          peer:9094     own:4003       local  passes
         hush0  udp          router:53     own:4001       local  dropped refused_in
         hush0  udp          own:53        own:4000       local  dropped refused_in
         local  syn          own:53        peer:22        hush0  dropped refused_out
