@@ -128,7 +128,8 @@ pub(super) struct PathSelector {
 struct Fallback {
     /// The connection on which the peer was last heard.
     connection: Option<Endpoint>,
-    /// The peer's IP address on the last connection. It is kept after the connection has closed.
+    /// The peer's IP address on the last connection. It is kept after the connection has closed,
+    /// until the peer is heard at another listed address.
     last_ip: Option<IpAddr>,
     /// The addresses that this host dials.
     endpoints: Vec<SocketAddr>,
@@ -359,6 +360,7 @@ impl PathSelector {
     /// Records whether transport data or a handshake response came by UDP or TCP. Returns true if
     /// it came on a new TCP connection.
     pub(super) fn heard(&mut self, now: Instant, from: &Endpoint) -> bool {
+        self.forget_old_addresses(from);
         if from.is_udp() {
             self.tcp.heard_by_udp = Some(now);
             return false;
@@ -369,6 +371,24 @@ impl PathSelector {
         self.tcp.is_unroutable = false;
         let before = self.tcp.connection.replace(*from);
         before.is_none_or(|before| before.stream != from.stream)
+    }
+
+    /// Forgets where the peer was heard before, if it is now heard at a listed address.
+    ///
+    /// The old address was kept in case a DNS answer is wrong. It may have a new owner by now.
+    fn forget_old_addresses(&mut self, from: &Endpoint) {
+        let ip = from.address.ip();
+        if self.candidates.iter().any(|candidate| candidate.origin == Origin::Learned) {
+            // The source port of a TCP connection says nothing about the peer's UDP port.
+            let is_source = |at: SocketAddr| at == from.address || !from.is_udp() && at.ip() == ip;
+            let is_listed = |path: &Candidate| path.origin != Origin::Learned;
+            if self.candidates.iter().any(|path| is_listed(path) && is_source(path.address)) {
+                self.candidates.retain(|path| is_listed(path) || is_source(path.address));
+            }
+        }
+        if self.tcp.connection.is_none() && self.tcp.endpoints.iter().any(|at| at.ip() == ip) {
+            self.tcp.last_ip.take_if(|last| *last != ip);
+        }
     }
 
     /// Records the peer's report of whether it receives our UDP datagrams.

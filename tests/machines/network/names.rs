@@ -9,10 +9,13 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 use crate::network::hosts::{Hosts, identities};
 use crate::support::lab::{Family, Lab, underlay};
-use crate::support::machine::{Machine, filter};
+use crate::support::machine::{Machine, counted_packets, filter};
 use crate::support::process::fake_program;
 use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel, shared_file, wait_for_poll};
 use crate::support::{seconds, wait_for};
+
+const BY_UDP: &str = "machine2.test:51820";
+const BY_TCP: &str = "tcp:machine2.test:51820";
 
 fn wait_for_session(tunnel: &Tunnel<'_>, address: &str, limit: u64) {
     let (_, time) = wait_for(&format!("a session with {address}"), seconds(limit), || {
@@ -269,6 +272,76 @@ fn new_address_of_a_name_wins_although_the_old_one_responds_first() {
     lab.machine(2).ip("addr add 192.0.2.22/24 dev eth0");
     // A trial follows after 30 s, and after a missed one, in two minutes.
     wait_for_session(&tunnels[0], "192.0.2.22", 160);
+}
+
+#[test]
+fn old_address_is_forgotten_once_the_peer_is_heard_at_the_new_one() {
+    assert_old_address_is_forgotten(None, &[BY_UDP], None);
+    assert_old_address_is_forgotten(None, &[BY_TCP], None);
+}
+
+#[test]
+fn old_address_is_forgotten_once_the_peer_connects_from_the_new_one() {
+    assert_old_address_is_forgotten(Some("tcp:192.0.2.1:51820"), &[BY_TCP], Some("tcp"));
+}
+
+#[test]
+fn old_address_is_forgotten_although_only_one_transport_reaches_the_new_one() {
+    assert_old_address_is_forgotten(None, &[BY_UDP, BY_TCP], Some("udp"));
+    assert_old_address_is_forgotten(None, &[BY_UDP, BY_TCP], Some("tcp"));
+}
+
+/// Moves machine2 and its name, and then stops it.
+///
+/// `own` is machine1's endpoint, which only the new address may reach, and `endpoints` are
+/// machine2's. `blocked` is a protocol that does not reach the new address.
+fn assert_old_address_is_forgotten(own: Option<&str>, endpoints: &[&str], blocked: Option<&str>) {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let hosts = Hosts::new(machine);
+    hosts.set(&["192.0.2.2"]);
+    filter(machine, "input", "ip saddr 192.0.2.2 tcp dport 51820 drop");
+    let mut identities = identities();
+    identities[0].endpoint = own.map(str::to_owned);
+    identities[1].endpoint = None;
+    identities[1].extra = format!("endpoint = {endpoints:?}");
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    wait_for_session(&tunnels[0], "192.0.2.2", 10);
+    if endpoints.len() > 1 {
+        wait_for("the TCP standby", seconds(30), || {
+            let json = tunnels[0].hushwire("status", &["--json"]).stdout;
+            let status: serde_json::Value = serde_json::from_slice(&json).ok()?;
+            (status["peers"][0]["tcp_fallback"] == "up").then_some(())
+        });
+    }
+    wait_for_poll(&tunnels[0]);
+
+    tunnels[1].terminate();
+    wait_for("the outage", seconds(30), || (!tunnels[0].peer("machine2").up).then_some(()));
+    lab.move_to(2, "192.0.2.22");
+    // The old address has a new owner.
+    lab.switch.ip("addr add 192.0.2.2/32 dev lo");
+    hosts.set(&["192.0.2.22"]);
+    wait_for("the new address", seconds(30), || {
+        tunnels[0].process().log().contains("192.0.2.22:51820").then_some(())
+    });
+    if let Some(protocol) = blocked {
+        filter(lab.machine(2), "input", &format!("{protocol} dport 51820 drop"));
+    }
+    tunnels[1].restart();
+    machine.wait_for_echo("10.99.0.2");
+
+    tunnels[1].terminate();
+    wait_for("another outage", seconds(30), || (!tunnels[0].peer("machine2").up).then_some(()));
+    // Count the protocol that has not reached the peer at its new address, if there is one.
+    let protocol = blocked.unwrap_or("th");
+    for address in ["192.0.2.2", "192.0.2.22"] {
+        filter(machine, "output", &format!("ip daddr {address} {protocol} dport 51820 counter"));
+    }
+    wait_for("several attempts at the new address", seconds(60), || {
+        (counted_packets(machine)[1] >= 6).then_some(())
+    });
+    assert_eq!(counted_packets(machine)[0], 0, "{endpoints:?}, without {blocked:?}");
 }
 
 /// After a power cut, a machine can run for minutes before it has a network.

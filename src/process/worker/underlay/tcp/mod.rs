@@ -146,7 +146,7 @@ struct Dialer {
     opened_sockets: UnboundedReceiver<Option<OwnedFd>>,
     /// The address of the last connection.
     last_connected: Option<SocketAddr>,
-    /// The address of the last connection that led to the peer.
+    /// The address of the last connection that led to the peer, until the peer is heard elsewhere.
     last_heard: Option<SocketAddr>,
 }
 
@@ -193,10 +193,9 @@ impl Dialer {
         mut candidates: Vec<SocketAddr>,
     ) -> bool {
         // A DNS answer may be wrong, so keep trying the address at which the peer was last heard.
-        if self.last_connected.map(|last| last.ip()) == transport::last_ip(packets, self.peer).await
-        {
-            self.last_heard = self.last_connected;
-        }
+        let last_ip = transport::last_ip(packets, self.peer).await;
+        let mut dialed = self.last_connected.into_iter().chain(self.last_heard);
+        self.last_heard = dialed.find(|address| Some(address.ip()) == last_ip);
         candidates.extend(self.last_heard.filter(|address| !candidates.contains(address)));
 
         // Try the address of the previous connection last, because something other than the peer
