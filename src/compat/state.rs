@@ -60,6 +60,7 @@ impl From<Status> for DaemonState {
             status,
             members: None,
             settings_hash: None,
+            unresolved: Vec::new(),
         }
     }
 }

@@ -44,6 +44,9 @@ pub(crate) struct DaemonState {
     /// The hash of the values in the configuration file; `None` for a bare device.
     #[serde(default)]
     pub(crate) settings_hash: Option<u64>,
+    /// The configured endpoints whose host name has not resolved since the last start or reload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unresolved: Vec<String>,
 }
 
 impl DaemonState {

@@ -67,6 +67,10 @@ pub(crate) enum Fault {
         endpoint: String,
         error: String,
     },
+    /// The host name resolves for `doctor`, but the running hushwire has no address for it.
+    NoAddress {
+        endpoint: String,
+    },
     SlowDns {
         endpoint: String,
         error: String,

@@ -7,6 +7,9 @@ use crate::doctor::facts::tunnels::Fault;
 use crate::health::status::PeerStatus;
 use crate::text;
 
+const NO_ADDRESS_FIX: &str = "if this persists, make /etc/resolv.conf and /etc/hosts readable by \
+    all users: hushwire resolves names without root's privileges";
+
 /// Returns the check for a fault of one of a peer's endpoints.
 pub(super) fn check(peer: &PeerStatus, fault: &Fault) -> Check {
     let (cause, detail) = match fault {
@@ -22,6 +25,7 @@ pub(super) fn check(peer: &PeerStatus, fault: &Fault) -> Check {
             return failure(Cause::UnderlayFirewall, peer, &address.to_string())
                 .with_host_fix(firewall::underlay_fix(firewalls, address.port()));
         }
+        Fault::NoAddress { endpoint } => return no_address(peer, endpoint),
         Fault::NeverConnected => (Cause::NeverConnected, String::new()),
         Fault::Unresolved { endpoint, error } => {
             (Cause::Unresolved, format!("{endpoint}: {error}"))
@@ -59,6 +63,9 @@ pub(super) fn fallback(peer: &PeerStatus, faults: &[Fault]) -> Check {
     let failures: Vec<_> = faults.iter().map(|fault| check(peer, fault)).collect();
     let messages: Vec<_> = failures.iter().map(|failure| failure.message.as_str()).collect();
     let summary = failure(Cause::NoTcpFallback, peer, &messages.join("; "));
+    if matches!(faults, [Fault::NoAddress { .. }, ..]) {
+        return summary.with_fix(NO_ADDRESS_FIX);
+    }
 
     // The usual fix for a refused connection is to start hushwire on the peer. Skip that fix,
     // because this peer is already up.
@@ -69,6 +76,16 @@ pub(super) fn fallback(peer: &PeerStatus, faults: &[Fault]) -> Check {
         }
         None => summary,
     }
+}
+
+/// Returns the failure for a name that only `doctor` has resolved.
+///
+/// The wording must also be true between the return of DNS and the daemon's next lookup.
+fn no_address(peer: &PeerStatus, endpoint: &str) -> Check {
+    let mut check = failure(Cause::Unresolved, peer, endpoint).with_fix(NO_ADDRESS_FIX);
+    check.message =
+        format!("the running hushwire has no address for {endpoint}, although it resolves now");
+    check
 }
 
 fn failure(cause: Cause, peer: &PeerStatus, detail: &str) -> Check {

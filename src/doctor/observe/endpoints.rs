@@ -9,6 +9,7 @@ use super::firewall;
 use crate::deployment::Deployment;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::tunnels::Fault;
+use crate::health::state::DaemonState;
 use crate::health::status::PeerStatus;
 use crate::sys::parallel;
 
@@ -24,15 +25,22 @@ const ICMP_ERROR_ATTEMPTS: usize = 25;
 /// `is_peer_running` is true if a third machine receives datagrams from the peer.
 pub(super) fn probe_silent(
     facts: &Facts,
+    state: &DaemonState,
     peer: &PeerStatus,
     is_peer_running: bool,
 ) -> Vec<Option<Fault>> {
     if peer.udp_endpoints().next().is_none() {
         let is_absent = peer.configured_endpoints.is_empty() && !is_peer_running;
-        return vec![is_absent.then_some(Fault::NeverConnected)];
+        if is_absent {
+            return vec![Some(Fault::NeverConnected)];
+        }
+        // `probe_tcp` reports a name that does not resolve here either.
+        let name = peer.configured_endpoints.iter().find(|name| state.unresolved.contains(name));
+        let name = name.filter(|name| resolve(name.trim_start_matches("tcp:")).is_ok());
+        return vec![name.map(|endpoint| Fault::NoAddress { endpoint: endpoint.clone() })];
     }
     parallel::map(peer.udp_endpoints(), |endpoint| {
-        probe_silent_endpoint(facts, peer, endpoint, is_peer_running)
+        probe_silent_endpoint(facts, state, peer, endpoint, is_peer_running)
     })
 }
 
@@ -44,19 +52,22 @@ pub(super) fn probe_spare(peer: &PeerStatus) -> Vec<Fault> {
 }
 
 /// Returns a fault for each TCP endpoint of a peer that accepts no connection.
-pub(super) fn probe_tcp(peer: &PeerStatus) -> Vec<Fault> {
-    let probe = |endpoint| {
+pub(super) fn probe_tcp(state: &DaemonState, peer: &PeerStatus) -> Vec<Fault> {
+    let probe = |configured: &String| {
+        let endpoint = configured.strip_prefix("tcp:")?;
         let address = match resolve(endpoint) {
             Ok(addresses) => *addresses.first()?,
             Err(error) => return Some(unresolved(endpoint, &error)),
         };
+        if state.unresolved.contains(configured) {
+            return Some(Fault::NoAddress { endpoint: configured.clone() });
+        }
         Some(match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).err()?.kind() {
             ErrorKind::ConnectionRefused => Fault::TcpRefused(address),
             _ => Fault::TcpSilent(address),
         })
     };
-    let endpoints = peer.configured_endpoints.iter();
-    endpoints.filter_map(|endpoint| endpoint.strip_prefix("tcp:")).filter_map(probe).collect()
+    peer.configured_endpoints.iter().filter_map(probe).collect()
 }
 
 /// Returns a fault if a firewall on this machine drops datagrams to an address.
@@ -94,6 +105,7 @@ fn probe_spare_endpoint(peer: &PeerStatus, endpoint: &str) -> Option<Fault> {
 
 fn probe_silent_endpoint(
     facts: &Facts,
+    state: &DaemonState,
     peer: &PeerStatus,
     configured_endpoint: &str,
     is_peer_running: bool,
@@ -103,6 +115,9 @@ fn probe_silent_endpoint(
         Err(error) => return Some(unresolved(configured_endpoint, &error)),
     };
     let endpoint = configured_endpoint.to_owned();
+    if state.unresolved.contains(&endpoint) {
+        return Some(Fault::NoAddress { endpoint });
+    }
 
     // Decide whether the address in use should match the configured endpoint. In Kubernetes the two
     // differ, because datagrams come from the peer's pod or, by source NAT, from a node.

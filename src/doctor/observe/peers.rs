@@ -36,7 +36,7 @@ pub(super) fn probe_all(
         scope.spawn(|| prober.pings.set(prober.ping_all()));
         parallel::map(&status.peers, |peer| {
             let needs_tcp = prober.needs_tcp_probe(peer);
-            let tcp = needs_tcp.then(|| scope.spawn(|| endpoints::probe_tcp(peer)));
+            let tcp = needs_tcp.then(|| scope.spawn(|| endpoints::probe_tcp(status, peer)));
             PeerProbe {
                 peer: peer.clone(),
                 tunnel: prober.probe(peer),
@@ -98,7 +98,8 @@ impl Prober<'_> {
     }
 
     fn probe_silent(&self, peer: &PeerStatus) -> Tunnel {
-        Tunnel::Silent(endpoints::probe_silent(self.facts, peer, self.view.has_witness(peer)))
+        let is_running = self.view.has_witness(peer);
+        Tunnel::Silent(endpoints::probe_silent(self.facts, self.status, peer, is_running))
     }
 
     fn probe_up(&self, peer: &PeerStatus, address: Option<IpAddr>) -> Tunnel {

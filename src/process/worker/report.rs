@@ -94,6 +94,7 @@ pub(in crate::process) fn status(
         fallbacks,
         members: Some(config.member_count()),
         settings_hash: Some(config.settings_hash),
+        unresolved: Vec::new(),
     }
 }
 
@@ -146,6 +147,7 @@ pub(in crate::process) fn bare(
         fallbacks: BTreeMap::new(),
         members: None,
         settings_hash: None,
+        unresolved: Vec::new(),
     }
 }
 

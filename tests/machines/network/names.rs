@@ -8,6 +8,7 @@ use hushwire::tunnel::Trouble;
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
 use crate::network::hosts::{Hosts, identities};
+use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab, underlay};
 use crate::support::machine::{Machine, counted_packets, filter};
 use crate::support::process::fake_program;
@@ -342,6 +343,36 @@ fn assert_old_address_is_forgotten(own: Option<&str>, endpoints: &[&str], blocke
         (counted_packets(machine)[1] >= 6).then_some(())
     });
     assert_eq!(counted_packets(machine)[0], 0, "{endpoints:?}, without {blocked:?}");
+}
+
+/// The service resolves names as its own user, and `doctor` as root.
+#[test]
+fn doctor_names_the_files_if_only_it_can_resolve_a_name() {
+    // Both run as root here, so the daemon gets a copy that no user can read.
+    let close = "install -m 0 /etc/hosts /run/hosts && mount --bind /run/hosts /etc/hosts";
+    let script = format!("{close} && exec \"$@\"");
+    let prefix = ["unshare", "--mount", "sh", "-c", &script, "sh"];
+    let (dead, live) = ("192.0.2.77:51820", "192.0.2.2:51820");
+    for endpoints in [&[BY_UDP][..], &[BY_TCP], &[dead, BY_UDP], &[live, BY_TCP]] {
+        let lab = Lab::new(2);
+        let hosts = Hosts::new(lab.machine(1));
+        hosts.set(&[&underlay(2, Family::V4)]);
+        let mut identities = identities();
+        identities[1].endpoint = None;
+        identities[1].extra = format!("endpoint = {endpoints:?}");
+        let file = shared_file("", &identities);
+        let mut tunnel = Tunnel::start_through(lab.machine(1), &identities[0], &file, &prefix);
+        let _other = Tunnel::start(lab.machine(2), &identities[1], &file);
+        tunnel.wait_until_attached();
+
+        let (said, _) = wait_for("doctor to name the file", seconds(60), || {
+            Some(tunnel.said("doctor")).filter(|said| said.contains("resolv.conf"))
+        });
+        assert_says(&said, "the running hushwire has no address for");
+        assert_says(&said, "/etc/resolv.conf and /etc/hosts");
+        lab.machine(1).run("chmod", &["644", "/run/hosts"]);
+        wait_for_session(&tunnel, &underlay(2, Family::V4), 30);
+    }
 }
 
 /// After a power cut, a machine can run for minutes before it has a network.

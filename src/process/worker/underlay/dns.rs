@@ -171,6 +171,13 @@ impl Dns {
         self.names.iter().map(|name| name.peer).collect()
     }
 
+    /// Returns the endpoints whose name has no address, as the configuration lists them.
+    pub(super) fn unresolved(&self, config: &Config) -> Vec<String> {
+        let names = self.names.iter().filter(|name| name.addresses.is_empty());
+        let endpoint = |at: HostNameIndex| config.peers.get(at.peer)?.endpoints.get(at.endpoint);
+        names.filter_map(|name| endpoint(name.position)).map(ToString::to_string).collect()
+    }
+
     /// Resolves a name again, at growing intervals, while its transport fails or its peer is down.
     pub(super) fn refresh(&mut self, failing: &[Option<Failing>], down: &[PublicKey]) {
         for (name, failing) in self.names.iter_mut().zip(failing) {
