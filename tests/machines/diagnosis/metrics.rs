@@ -45,6 +45,10 @@ struct Prometheus<'lab> {
 impl<'lab> Prometheus<'lab> {
     /// Starts Prometheus with the alerts, whose minutes become seconds.
     fn start(machine: &'lab Machine) -> Self {
+        Self::start_with(machine, &[])
+    }
+
+    fn start_with(machine: &'lab Machine, flags: &[&str]) -> Self {
         let scratch = Scratch::new("prometheus");
         let file = |name: &str, text: &str| {
             let path = scratch.path().join(name);
@@ -70,7 +74,7 @@ impl<'lab> Prometheus<'lab> {
             "--web.listen-address=127.0.0.1:9090".to_owned(),
         ];
         let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
-        let process = machine.start("prometheus", &arguments);
+        let process = machine.start("prometheus", &[&arguments, flags].concat());
         Self { machine, _process: process, _scratch: scratch }
     }
 
@@ -163,6 +167,46 @@ fn critical_alerts_fire_for_a_missing_member_and_for_one_that_runs_alone() {
     prometheus.wait_for_alerts(&["HushwireMembersMissing "]);
     alertmanagers[2].restart(&["--cluster.listen-address=".to_owned()]);
     prometheus.wait_for_alerts(&["HushwireMemberAlone "]);
+}
+
+/// With this feature, a scraped series has the label `__type__`, and a function's result lacks it.
+#[test]
+#[ignore = "needs Prometheus 3: scripts/unstable.sh runs it"]
+fn alerts_and_dashboard_work_with_type_labels() {
+    let lab = Lab::new(3);
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut tunnels = Tunnel::start_all_with(&lab, &head(":9586"), &identities);
+    let _alertmanagers = Alertmanager::start_all(&lab, &tunnels);
+    let feature = "--enable-feature=type-and-unit-labels";
+    let prometheus = Prometheus::start_with(lab.machine(3), &[feature]);
+    let wait_for_result = |query: &str| {
+        wait_for(&format!("a result of {query}"), seconds(60), || prometheus.query(query)?.pop());
+    };
+    let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");
+    let tile = |title: &str| {
+        let mut panels = dashboard["panels"].as_array().expect("panels").iter();
+        let panel = panels.find(|panel| panel["title"] == title).expect(title);
+        panel["targets"][0]["expr"].as_str().expect("a query").replace("$job", "hushwire")
+    };
+    wait_for_result(r#"hushwire_peer_up{__type__="gauge"}"#);
+    wait_for_result(&format!("{} == 0", tile("Members missing")));
+    prometheus.wait_for_alerts(&[]);
+
+    tunnels[0].terminate();
+    prometheus.wait_for_alerts(&[
+        "HushwireDown ",
+        "HushwireMembersMissing ",
+        "HushwirePeerDown machine1 and machine2",
+        "HushwirePeerDown machine1 and machine3",
+    ]);
+    for (title, value) in [
+        ("Members missing", 1),
+        ("Connections down", 2),
+        ("Machines without an overlay", 1),
+        ("Configurations", 1),
+    ] {
+        wait_for_result(&format!("{} == {value}", tile(title)));
+    }
 }
 
 /// No member stays on the overlay, so no machine counts gossip to an address outside it.

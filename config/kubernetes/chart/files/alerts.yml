@@ -4,6 +4,9 @@
 #
 # The target labels `namespace` and `hushwire_config` identify a cluster. Two clusters can have the same `instance`,
 # `peer` and `pair`, so no rule may match or aggregate by those alone.
+#
+# With Prometheus's feature `type-and-unit-labels`, a scraped series has the label `__type__`, and a function's result
+# lacks it. So a match between the two must ignore that label.
 groups:
   - name: hushwire
     rules:
@@ -87,7 +90,7 @@ groups:
 
       - alert: HushwireDown
         # The second condition excludes a target that has been removed.
-        expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5 and up{job="hushwire"}
+        expr: avg_over_time(up{job="hushwire"}[5m]) < 0.5 and ignoring (__type__) up{job="hushwire"}
         for: 5m
         labels:
           severity: warning
@@ -124,7 +127,10 @@ groups:
             unless ignoring (peer, pair)
             min without (peer, trouble) (max_over_time(hushwire_peer_trouble{trouble="no_route"}[2m])) == 1
             unless ignoring (pair)
-            ((max_over_time(hushwire_peer_up[2m]) unless hushwire_peer_up) and ignoring (peer) up{job="hushwire"} == 1)
+            (
+              (max_over_time(hushwire_peer_up[2m]) unless ignoring (__type__) hushwire_peer_up)
+              and ignoring (peer, __type__) up{job="hushwire"} == 1
+            )
           ) == 0
         for: 3m
         labels:
