@@ -1,5 +1,9 @@
 ---
 # Step 1 of rollback.yml, for all machines at once. It restarts no Alertmanager.
+- name: Check Python
+  ansible.builtin.import_tasks: python.yml
+  when: _hushwire_has_alertmanager
+
 - name: Refuse a quick restart of several overlays at once
   ansible.builtin.fail:
     msg: >-

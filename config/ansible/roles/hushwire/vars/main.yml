@@ -28,6 +28,8 @@ _hushwire_arguments:
   strict: "{{ hushwire_strict }}"
   address: "{{ hushwire_address }}"
   flags: "{{ hushwire_alertmanager_flags | default('') }}"
+# Whether tasks/switch/main.yml needs that module.
+_hushwire_observes: "{{ hushwire_switch | bool or hushwire_strict is truthy or hushwire_strict | string == '0' }}"
 # A failed request prints its URL, so the user and the password go into a header instead.
 _hushwire_url: "{{ hushwire_alertmanager_url | default('') | regex_replace('^(\\w+://)?.*@', '\\1') }}"
 _hushwire_api: "{{ _hushwire_url or _hushwire_member.url }}/api/v2"

@@ -1,5 +1,8 @@
 ---
 # For a play with `serial: 1` and `hosts: hushwire_first:GROUP`, after one with hushwire_switch.
+- name: Check Python
+  ansible.builtin.import_tasks: ../python.yml
+
 - name: Let other roles restart Alertmanager before the checks and waits
   ansible.builtin.meta: flush_handlers
 

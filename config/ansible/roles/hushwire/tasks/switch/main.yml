@@ -1,4 +1,8 @@
 ---
+- name: Check Python
+  ansible.builtin.import_tasks: ../python.yml
+  when: _hushwire_observes | bool
+
 - name: Install hushwire
   ansible.builtin.import_tasks: ../install.yml
 
@@ -7,7 +11,7 @@
 
 - name: Observe the Alertmanagers
   ansible.builtin.include_tasks: observe.yml
-  when: hushwire_switch | bool or hushwire_strict is truthy or hushwire_strict | string == '0'
+  when: _hushwire_observes | bool
 
 - name: Configure hushwire
   ansible.builtin.import_tasks: configure.yml
