@@ -1,5 +1,5 @@
 //! Pastes the commands of the Kubernetes guides into an interactive shell, with and without the
-//! reader's `hushwire.env`, and after a change of sites.
+//! reader's `hushwire.env`, after a change of sites, and in another site's clone.
 //!
 //! scripts/kubernetes.sh runs them with `-e` and `-u`, which a reader's shell lacks. Here they run
 //! against stand-ins that record their calls, and must never reach a cluster.
@@ -95,6 +95,32 @@ fn commands_go_to_the_site_whose_file_was_loaded_last() {
     }
 }
 
+/// Without the directory `west`, `init-site` would give each replica of that site a new key.
+#[test]
+fn keys_are_not_created_in_the_clone_of_another_site() {
+    let for_new_sites = [
+        "block:kubernetes-keys",
+        "block:kubernetes-sites-keys",
+        "block:kubernetes-second-alertmanager",
+    ]
+    .map(guides::block);
+    let mut blocks = snippets();
+    blocks.retain(|it| it.contains("hushwire init-site ") && !for_new_sites.contains(it));
+    assert!(!blocks.is_empty());
+
+    let (west, east) = (Terminal::new(), Terminal::in_clone_of("east"));
+    for block in blocks {
+        let outcome = east.paste(&[&site_file("east", "east")], &block);
+        assert!(outcome.has_ended, "this does not end:\n{block}");
+        assert!(outcome.changed.is_empty(), "this changes {:?}:\n{block}", outcome.changed);
+        assert!(outcome.calls.is_empty(), "this calls {:?}:\n{block}", outcome.calls);
+
+        let calls = west.paste(&[&site_file("west", "west")], &block).calls;
+        let has_run = calls.iter().any(|call| call.starts_with("hushwire init-site west "));
+        assert!(has_run, "this stops in the right clone too:\n{block}");
+    }
+}
+
 /// The setups without the stack leave `AM_RELEASE` empty.
 #[test]
 fn stack_is_not_deployed_without_a_release() {
@@ -145,7 +171,17 @@ fn page(name: &str) -> String {
 
 /// Returns the shell blocks that use kubectl, Helm or a name, and the inline commands with a name.
 fn commands() -> Vec<String> {
-    let mut commands = Vec::new();
+    let mut commands = snippets();
+    commands.retain(|it| ["kubectl ", "helm ", "$AM_"].iter().any(|word| it.contains(word)));
+    // This one is a file to save.
+    commands.retain(|it| *it != guides::block("block:kubernetes-site-names"));
+    assert!(!commands.is_empty());
+    commands
+}
+
+/// Returns all shell blocks, and the inline commands with a name.
+fn snippets() -> Vec<String> {
+    let mut snippets = Vec::new();
     for page in PAGES.map(page) {
         let mut events = Parser::new(&page);
         while let Some(event) = events.next() {
@@ -155,25 +191,20 @@ fn commands() -> Vec<String> {
                         Event::Text(text) => Some(text.into_string()),
                         _ => None,
                     });
-                    commands.push(lines.collect());
+                    snippets.push(lines.collect());
                 }
                 // Other inline code only mentions a command, as in `helm rollback`, or is for
                 // Argo CD's own namespace.
                 Event::Code(code) if code.contains(" -n ") && !code.contains(" -n argocd ") => {
-                    commands.push(code.into_string());
+                    snippets.push(code.into_string());
                 }
                 _ => {}
             }
         }
     }
-    commands
-        .retain(|it: &String| ["kubectl ", "helm ", "$AM_"].iter().any(|word| it.contains(word)));
-    // This one is a file to save.
-    commands.retain(|it| *it != guides::block("block:kubernetes-site-names"));
-    commands.sort();
-    commands.dedup();
-    assert!(!commands.is_empty());
-    commands
+    snippets.sort();
+    snippets.dedup();
+    snippets
 }
 
 /// The effects of a pasted command.
@@ -203,10 +234,16 @@ impl Outcome {
 /// Starts shells whose `PATH` begins with the stand-ins.
 struct Terminal {
     stand_ins: TempDir,
+    /// The site whose directory of keys is in the clone.
+    site: &'static str,
 }
 
 impl Terminal {
     fn new() -> Self {
+        Self::in_clone_of("west")
+    }
+
+    fn in_clone_of(site: &'static str) -> Self {
         let stand_ins = TempDir::new().unwrap();
         let source = stand_ins.path().join("source");
         fs::write(&source, STAND_IN).unwrap();
@@ -220,7 +257,7 @@ impl Terminal {
         // The directory may forbid execution, and the shell would then find the real programs.
         let mut trial = Command::new(stand_ins.path().join("kubectl"));
         trial.env("HOME", stand_ins.path()).status().expect("$TMPDIR must allow execution");
-        Self { stand_ins }
+        Self { stand_ins, site }
     }
 
     /// Pastes a command into a new shell, which first loads each of these texts as `hushwire.env`.
@@ -228,8 +265,10 @@ impl Terminal {
         const INTACT: &str = "intact\n";
         let home = TempDir::new().unwrap();
         let (home, clone) = (home.path(), home.path().join("clone"));
-        fs::create_dir(&clone).unwrap();
-        let files = Vec::from_iter(file_names(command).map(|name| clone.join(name)));
+        fs::create_dir_all(clone.join(self.site)).unwrap();
+        let is_in_clone = |name: &&str| self.site == "west" || !name.starts_with("west/");
+        let files =
+            Vec::from_iter(file_names(command).filter(is_in_clone).map(|it| clone.join(it)));
         for file in &files {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, INTACT).unwrap();
