@@ -7,7 +7,7 @@ readonly REPOSITORY=../gitops
 
 # two_commits argocd|flux: adds hushwire to a running stack.
 two_commits() {
-  local examples=config/kubernetes/gitops/$1 check
+  local examples=config/kubernetes/gitops/$1 import check
   rm -rf $REPOSITORY
   mkdir -p $REPOSITORY/apps
   echo 'alertmanager: {alertmanagerSpec: {replicas: 2}}' >$REPOSITORY/spare-values.yaml
@@ -15,6 +15,7 @@ two_commits() {
   "sync_$1" monitoring
   rolled_out
   write_names '' "$POD"
+  add_silence "$POD-0" "before $1"
 
   guide block:kubernetes-keys
   guide block:kubernetes-gitops-copy
@@ -31,13 +32,20 @@ two_commits() {
     --output json | jq --exit-status '.items | length == 2'
 
   guide block:kubernetes-namespace
-  # The user types the check before the tool has seen the commit.
+  guide block:kubernetes-export
+  # The user types the import or the check before the tool has seen the commit.
   cp "$examples/monitoring.yaml" $REPOSITORY/apps
+  guide block:kubernetes-import-early 2>"$1.errors" &
+  import=$!
+  # Argo CD polls git, so its sync can come after kubectl has given up waiting for a pod.
+  [[ $1 != argocd ]] || until_true grep 'timed out' "$1.errors"
   wait_for_cluster &
   check=$!
   "sync_$1" monitoring
+  wait "$import" || fail "the import has failed: $(<"$1.errors")"
   wait "$check"
   each sees 2 || fail 'the check has passed on the old pods'
+  until_true each has_only_silences "before $1"
 }
 
 # The pods come first, because Argo CD renders without the guard's lookups.
