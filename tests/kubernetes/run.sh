@@ -53,13 +53,15 @@ main() {
   step 'its uninstall keeps the silences' at solo uninstall
   step "the community's chart is installed without keys" at solo start_without_keys
   step "each site's alerts are paged once" first_pages
-  step 'key rotation, and a rollback across it' key_rotation
+  step 'each site gets its own clone' create_clones
+  step 'key rotation at the second site, and a rollback across it' in_clone east key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
   step 'the optional objects of the chart' optional_objects
   step 'no page is repeated by the next flush' no_repeats
 
-  step 'scaling from 2 to 3' scale_up
-  step 'the replica is removed' scale_down
+  step 'the second site gets a third replica' in_clone east scale_up
+  step 'the replica is removed' in_clone east scale_down
+  step "the first site's launcher gets a shorter wait" shorten_wait
 
   step 'the sites get the same routes, with a receiver for each' same_routes
   step 'each Prometheus sends to all members' send_to_all

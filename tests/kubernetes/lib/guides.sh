@@ -18,11 +18,21 @@ pick() {
   guide_block "$1" | sed --null-data 's/\\\n *//g; s/ &&\n/\n/g' | grep --extended-regexp "$2" || fail "$1 has no $2"
 }
 
+# guide_unedited NAME: types a block as a reader who forgets to replace its names.
+guide_unedited() {
+  guide_block "$1" | run_unedited
+}
+
+# Runs the commands on standard input, with the files of the current site.
+run() {
+  for_site | run_unedited
+}
+
 # Runs the commands on standard input in a new shell that has loaded the current site's names, with a deadline for their loops.
 # A list with && must come last, or only its last command can fail the block.
-run() {
+run_unedited() {
   local commands
-  commands=$(for_site | sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
+  commands=$(sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
   [[ -n $commands ]] || fail 'there is nothing to type'
   KUBECONFIG=$(readers_kubeconfig) bash -euo pipefail -c "$(load_command)"$'\n'"$commands"
 }
@@ -62,7 +72,8 @@ edit() {
   touch "$site-$1.yaml"
   printf 'apiVersion: test/v1\nkind: Values\n' | cat - "$site-$1.yaml" |
     k patch --local --filename - --type merge --patch "$2" --output yaml | sed '/^apiVersion:/d; /^kind:/d' >edited
-  mv edited "$site-$1.yaml"
+  # The file is a link in a clone.
+  cp edited "$site-$1.yaml"
 }
 
 edit_spec() {

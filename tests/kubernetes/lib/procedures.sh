@@ -47,7 +47,7 @@ cluster_label() {
 change_to_node_ports() {
   local before
   before=$(config_hash "$POD-0")
-  init_west ''
+  repeat_init_site
   edit chart 'service: {type: NodePort}'
   guide block:kubernetes-update-chart "$(port_option)"
   until_true each status_has ".configuration.hash != $before and all(.peers[]; .up)"
@@ -94,19 +94,16 @@ helm_test_fails() {
   k logs hushwire-test | grep --fixed-strings "$1"
 }
 
-update_peers() {
-  at west guide block:kubernetes-update-chart-of-sites
-  at east guide block:kubernetes-update-chart-of-sites
-}
-
 # wait_for_peer NAME
 wait_for_peer() {
   guide_block block:kubernetes-wait-for-peers | sed "s/NEW_PEER/$1/" | run
 }
 
-# init_west EDIT: repeats the guide's init-site for west, edited by a command of sed.
-init_west() {
-  pick block:kubernetes-sites-keys 'init-site west' | sed "$1" | run
+# repeat_init_site [OPTION]: repeats the guide's init-site with node ports for the current site, with an option before the `>`.
+repeat_init_site() {
+  local name=west
+  [[ $site != east ]] || name=east
+  pick block:kubernetes-sites-keys "init-site $name" | sed "s/ >/ ${1-}&/" | run
 }
 
 # wait_of NAME: types only the wait of a rollout, without the pause for Prometheus.
@@ -116,13 +113,13 @@ wait_of() {
 
 # rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.
 rotate_keys() {
-  init_west 's/west/& --rotate/'
+  repeat_init_site --rotate
   "$1"
   guide block:kubernetes-update-secret
   until_true each has_own_key
   guide block:kubernetes-rotation-check
   rm "$site"/*.old
-  init_west ''
+  repeat_init_site
   "$1"
   guide block:kubernetes-update-secret
 }

@@ -78,6 +78,26 @@ at() {
   "${@:2}"
 }
 
+# Gives west and east a clone each, with only its own keys and values, and a copy of the other's .toml file. A site's own files
+# are links, so the steps that work outside the clones see their changes.
+create_clones() {
+  local name
+  for name in west east; do
+    mkdir "clone-of-$name"
+    ln -s "$work"/{config,log} "$work/$name"{,.toml,-chart.yaml,-sidecar.yaml,-values.yaml} "clone-of-$name"
+  done
+  cp east.toml clone-of-west
+  cp west.toml clone-of-east
+}
+
+# in_clone SITE COMMAND...: like `at`, but in that site's clone.
+in_clone() {
+  local site=$1 previous=$PWD
+  cd "$work/clone-of-$site" || exit
+  "${@:2}"
+  cd "$previous" || exit
+}
+
 # watch KIND JSONPATH: prints a line for each change of an object, in the background, as soon as the kind exists.
 watch() {
   {

@@ -27,6 +27,14 @@ repair() {
   k apply --server-side --force-conflicts --field-manager helm --filename saved.json
 }
 
+# This saves a minute in each `fault`. Other steps test the shipped wait without a key.
+shorten_wait() {
+  sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
+  roll_out
+  until_true everywhere sees 4
+  until_true everywhere has_silence
+}
+
 # fault COMMAND...: replaces both pods of a site while its configuration is broken.
 fault() {
   local alert=fault$passed start

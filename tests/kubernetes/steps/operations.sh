@@ -1,42 +1,63 @@
-# The operations page, on two sites: keys and replicas.
+# The operations page, on two sites: the keys and replicas of east change, from its own clone.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 key_rotation() {
-  local before revision
+  local before revision keys
   before=$(everywhere disruptions) revision=$(h status hushwire --output json | jq .version)
+  keys=$(cat east/*.key)
+  fails 'error reading west' guide_unedited block:kubernetes-update-secret
   rotate_keys deliver_peers
+  if grep --quiet --fixed-strings "$keys" east/*; then fail 'an old key is left'; fi
   h rollback hushwire "$revision"
   until_true each status_has '.configuration.reload_successful | not'
   guide block:kubernetes-update-chart-of-sites
   until_true each status_has .configuration.reload_successful
   add_silence "$POD-1" 'after the rotation'
   until_true everywhere has_silence
+  check_every_site 4
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
 }
 
-# Updates the peers, and waits until each sidecar has reloaded them.
+# Distributes the file, and waits until each sidecar has reloaded it.
 deliver_peers() {
   local before
   before=$(config_hash "$POD-0")
-  update_peers
+  distribute
   until_true everywhere status_has ".configuration.hash != $before"
+}
+
+distribute() {
+  cp east.toml ../clone-of-west
+  in_clone west guide block:kubernetes-update-chart-of-sites
+  guide block:kubernetes-update-chart-of-sites
+}
+
+# check_every_site COUNT: expects that the guide's check passes at both sites, and shows this many members.
+check_every_site() {
+  until_true at west counts_members "$1"
+  until_true at east counts_members "$1"
+  until_true everywhere sees "$1"
+}
+
+counts_members() {
+  local output
+  output=$(guide block:kubernetes-check) && echo "$output" && grep --quiet "members: *$1 of $1\$" <<<"$output"
 }
 
 scale_up() {
   peers_silence=$(guide block:kubernetes-silence-members)
   silenced_rules | diff - <(printf 'Hushwire%s\n' MembersMissing PeerDown)
-  change_replica_keys block:kubernetes-add-replica-keys
-  at east wait_for_peer west-2
+  replica_keys_of_east | run
+  distribute
   edit_spec 'replicas: 3'
-  guide block:kubernetes-add-replica
-  until_true everywhere sees 5
+  guide_block block:kubernetes-add-replica | sed s/west/east/g | run
+  check_every_site 5
   until_true everywhere has_silence
 }
 
-# change_replica_keys NAME: types a block with the node ports of west and the files of both sites, and updates east.
-change_replica_keys() {
-  guide_block "$1" | sed 's/hushwire-west-\(.\):51820/west.example.org:3182\1/g; s/=west.toml/& --set-file peers.east=east.toml/' | run
-  at east guide block:kubernetes-update-chart-of-sites
+# Prints the block of "Replicas with several sites", with the name, the address and the ports of east.
+replica_keys_of_east() {
+  guide_block block:kubernetes-replica-keys-of-sites | sed 's/west/east/g; s/94\.10/94.20/; s/:3182/:3183/g'
 }
 
 # Prints the shipped alerts whose names the silence $peers_silence matches.
@@ -48,13 +69,14 @@ silenced_rules() {
 
 scale_down() {
   edit_spec 'replicas: 2'
-  # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
-  sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
   guide block:kubernetes-remove-replica
   until_true everywhere sees 4
-  change_replica_keys block:kubernetes-remove-replica-keys
+  rm east/2.private.key
+  replica_keys_of_east | sed 's/ east.example.org:31832//' | run
+  distribute
   k get secret hushwire --output json | jq --exit-status '.data | keys == ["0.private.key", "1.private.key"]'
   until_true everywhere status_has '.peers | length == 3'
+  check_every_site 4
   end_silences
   lists_silence 2
   # These pods have no claim.
