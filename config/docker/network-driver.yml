@@ -8,6 +8,7 @@
 services:
   alertmanager:
     image: prom/alertmanager
+    container_name: alertmanager
     # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
     stop_signal: SIGTERM

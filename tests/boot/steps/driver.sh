@@ -20,7 +20,7 @@ driver_faults() {
   said 'port 9094 is open on this host, outside the overlay'
 
   succeeds docker network rm gossip
-  sed 's/^    image: .*/&\n    container_name: alertmanager/' config/docker/network-driver.yml | deploy
+  deploy <config/docker/network-driver.yml
   is_whole_within 60
   returns_after_sighup
   succeeds hushwire wait --joined
@@ -29,7 +29,7 @@ driver_faults() {
   is_whole_within 30
   type_in 'docker compose stop alertmanager'
   type_in "$(guide_block block:driver-leave | sed 's/gossip/monitoring_&/')"
-  cp config/docker/compose.yml "$tree$COMPOSE_FILE"
+  sed -i '/^networks:/,$d; /^    networks:/d; s/exec, /&--wait=30, /' "$tree$COMPOSE_FILE"
   type_in "$(guide_block block:docker-deploy)"
   is_whole_within 60
 }
