@@ -82,7 +82,7 @@ class Line:
     # The states that begin with the attempt, and those that end with its success.
     begins: tuple[State, ...] = ()
     ends: tuple[State, ...] = ()
-    # True if it would restart Alertmanager without hushwire too.
+    # True if it restarts Alertmanager even if that could not start again.
     restarts: bool = False
     may_fail: bool = False
     # True if the guide says to repeat it until it passes.
@@ -473,9 +473,10 @@ def downgrade(host: Host, _: list[Host]) -> list[Line]:
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:
+    # It restarts a container without a check of alertmanager.yml, but refuses if a unit would not start again.
+    remove = Line(host.number, "dpkg --remove hushwire", begins=(State.NO_STRICT,), restarts=host.kind in CONTAINERS)
     return (
-        host.begin("dpkg --remove hushwire", State.NO_STRICT)
-        + [PAUSE]
+        [remove, PAUSE]
         + host.do(INSTALL)
         + host.end("systemctl enable --now hushwire", State.NO_STRICT)
         + (host.attach() if host.kind in UNITS else [])
