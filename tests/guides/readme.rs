@@ -62,7 +62,8 @@ fn every_command_in_a_code_block_is_accepted() {
         let scripts = blocks(&page, "sh").into_iter().chain(sessions);
         for arguments in scripts.flat_map(|script| shell::calls(&script)) {
             let mut parser = Arguments::command().no_binary_name(true);
-            if arguments.iter().any(|word| word.contains('$')) {
+            // The shell or the reader fills these in.
+            if arguments.iter().any(|word| word.contains('$') || word == "ADDRESS") {
                 parser = with_any_values(parser);
             }
             // --help and --version are errors too, but print to standard output.

@@ -99,11 +99,21 @@ wait_for_peer() {
   guide_block block:kubernetes-wait-for-peers | sed "s/NEW_PEER/$1/" | run
 }
 
-# repeat_init_site [OPTION]: repeats the guide's init-site with node ports for the current site, with an option before the `>`.
+# Repeats the guide's init-site with node ports for the current site.
 repeat_init_site() {
-  local name=west
-  [[ $site != east ]] || name=east
-  pick block:kubernetes-sites-keys "init-site $name" | sed "s/ >/ ${1-}&/" | run
+  pick block:kubernetes-sites-keys "init-site $(example_site)" | run
+}
+
+# guide_with_endpoints NAME: types a block with the name, the address and the node ports of the current site.
+guide_with_endpoints() {
+  local arguments
+  arguments=$(pick block:kubernetes-sites-keys "init-site $(example_site)" | sed 's/.*--address //; s/ >.*//')
+  guide_block "$1" | sed "s/west/$(example_site)/g; s/ADDRESS ENDPOINTS/$arguments/" | run
+}
+
+# Prints the site of the guides that the current one follows.
+example_site() {
+  if [[ $site == east ]]; then echo east; else echo west; fi
 }
 
 # wait_of NAME: types only the wait of a rollout, without the pause for Prometheus.
@@ -113,15 +123,15 @@ wait_of() {
 
 # rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.
 rotate_keys() {
-  repeat_init_site --rotate
+  guide_with_endpoints block:kubernetes-rotate-keys
   "$1"
   guide block:kubernetes-update-secret
   until_true each has_own_key
   guide block:kubernetes-rotation-check
-  rm "$site"/*.old
-  repeat_init_site
+  guide_with_endpoints block:kubernetes-withdraw-keys
   "$1"
   guide block:kubernetes-update-secret
+  guide block:kubernetes-rotation-check
 }
 
 # Ends the silences that the guides have started, of which there must be one.

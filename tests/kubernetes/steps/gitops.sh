@@ -107,7 +107,7 @@ two_clusters() {
   until_true everywhere sees 4
 
   before=$(config_hash "$POD-0")
-  repeat_init_site --rotate
+  guide_with_endpoints block:kubernetes-rotate-keys
   cp west.toml $folder
   for site in west east; do sync_chart "$1"; done
   until_true everywhere status_has ".configuration.hash != $before"
