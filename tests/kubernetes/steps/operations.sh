@@ -49,6 +49,7 @@ scale_up() {
   silenced_rules | diff - <(printf 'Hushwire%s\n' MembersMissing PeerDown)
   replica_keys_of_east | run
   distribute
+  in_clone west wait_for_peer east-2
   edit_spec 'replicas: 3'
   guide_block block:kubernetes-add-replica | sed s/west/east/g | run
   check_every_site 5
