@@ -25,7 +25,7 @@ spec:
       cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
   initContainers:
     - name: hushwire-launcher
-      image: &image hushwire:0.21.0 # in your registry
+      image: &image hushwire:0.22.0 # in your registry
       args: [install-launcher, /opt/hushwire]
       resources: &resources
         requests: {cpu: 10m, memory: 16Mi}

@@ -120,7 +120,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
       initContainers:
         - name: hushwire-launcher
-          image: &image hushwire:0.21.0 # in your registry
+          image: &image hushwire:0.22.0 # in your registry
           args: [install-launcher, /opt/hushwire]
           resources: &resources
             requests: {cpu: 10m, memory: 16Mi}
