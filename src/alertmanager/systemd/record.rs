@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
+use super::{is_booted, systemctl};
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
 use crate::alertmanager::launch_mode::LaunchMode;
@@ -124,6 +125,7 @@ pub(crate) fn config_of(unit: &str) -> Option<PathBuf> {
 
 /// Writes a record, and the scripts that act on it.
 pub(super) fn write(unit: &str, text: &str) -> io::Result<()> {
+    update_generator()?;
     // Write the record last, because the scripts do not affect a unit until it has a record.
     install(&[
         (Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755),
@@ -164,7 +166,22 @@ pub(crate) fn update_scripts() -> io::Result<()> {
 
 /// Installs the launch script. The script changes no flag of a unit without a record.
 pub(crate) fn install_launch_script() -> io::Result<()> {
+    update_generator()?;
     install(&[(Path::new(LAUNCH), LAUNCH_SCRIPT, 0o755)])
+}
+
+/// Replaces the generator of another version, and makes systemd run the new one.
+///
+/// This must precede a change of the launch script, because the loaded drop-ins call that script
+/// with the arguments of the generator that wrote them.
+fn update_generator() -> io::Result<()> {
+    if fs::read_to_string(GENERATOR).is_ok_and(|installed| installed != GENERATOR_SCRIPT) {
+        install(&[(Path::new(GENERATOR), GENERATOR_SCRIPT, 0o755)])?;
+        if is_booted() {
+            systemctl(&["daemon-reload"])?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes files, each with its text and mode. After a failure, no new file or directory is left.
