@@ -8,6 +8,8 @@
 //! To add a cause, add a row to the table and the code that detects it. If the row names a new
 //! section, add that paragraph to hushwire(8).
 
+mod trouble;
+
 use std::cmp::Reverse;
 
 use crate::deployment::{Advice, NOT_ROOT_FIX};
@@ -733,7 +735,7 @@ mod tests {
 
     #[test]
     fn manual_has_exactly_the_sections_of_the_table() {
-        let manual = include_str!("../config/man/hushwire.8.md");
+        let manual = include_str!("../../config/man/hushwire.8.md");
         let (_, diagnosis) = manual.split_once("\n## DIAGNOSIS\n").unwrap();
         let (diagnosis, _) = diagnosis.split_once("\n## ").unwrap();
         let paragraphs = diagnosis.lines().filter_map(|line| line.strip_prefix("### "));
