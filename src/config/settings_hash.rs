@@ -67,8 +67,9 @@ fn scalar(text: String) -> String {
 mod tests {
     use std::path::Path;
 
+    use super::super::own_netns::OWN_NETNS;
     use super::super::parser::parse_for_all;
-    use super::super::text::{OWN_NETNS, decode};
+    use crate::sys::file::decode;
 
     const FILTER: &str = "[filter]\nallow = [\"tcp/9094\", \"udp/9094\"]\nstrict = 65534\n";
     const ONE: &str = r#"[[peer]]

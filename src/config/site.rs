@@ -39,8 +39,8 @@ impl Site {
     /// The file is unreadable or invalid. The error is meant as a warning, because the tunnel works
     /// without the file.
     pub(crate) fn read(configuration: &Path) -> Result<Option<Self>, ValueError> {
-        let problem = match file::read(&Self::path_beside(configuration), file::MAX_LEN) {
-            Ok(bytes) => match str::from_utf8(&bytes).ok().and_then(Self::parse) {
+        let problem = match file::read_text(&Self::path_beside(configuration), file::MAX_LEN) {
+            Ok(text) => match Self::parse(&text) {
                 Some(site) => return Ok(Some(site)),
                 None => "it is invalid".to_owned(),
             },

@@ -23,14 +23,16 @@ const WG_QUICK: [[&str; 2]; 8] = [
 ];
 
 /// Parses TOML. Reports only the first error, because the parser can misread everything after it.
-pub(super) fn document<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable<'a>, Errors> {
+pub(super) fn parse<'a>(text: &'a str, report: &Report<'_>) -> Result<DeTable<'a>, Errors> {
     let (document, errors) = DeTable::parse_recoverable(text);
     // The parser can report a follow-up error first. The root cause has the lowest position.
     let Some(first) = errors.iter().min_by_key(|error| start(error)) else {
         return Ok(document.into_inner());
     };
 
-    let (at, error) = if let Some(at) = wg_quick_line(text) {
+    let (at, error) = if let Some(at) = text.find('\0') {
+        (at, ValueError::zero_byte("the file"))
+    } else if let Some(at) = wg_quick_line(text) {
         let problem = "this is written for wg-quick, and hushwire reads TOML";
         (at, ValueError::new(problem).hint(WG_QUICK_HINT).table(&WG_QUICK))
     } else if contains_key_material(text) && text.trim().lines().count() == 1 {
@@ -202,7 +204,7 @@ mod tests {
     fn pasted_prompt_is_named_and_not_quoted() {
         let error = |line: &str| {
             let text = format!("[gossip]\n{line}\n[filter]\n");
-            document(&text, &Report::new(Path::new("t.toml"), &text)).unwrap_err().to_string()
+            parse(&text, &Report::new(Path::new("t.toml"), &text)).unwrap_err().to_string()
         };
         for prompt in [
             "root@machine1:~#",
@@ -256,7 +258,7 @@ mod tests {
             ("EBEREREREREREREREREREREREREREREREREREREREVE=\n", "1:1", "with --config"),
         ] {
             let report = Report::new(Path::new("t.toml"), text);
-            let error = document(text, &report).unwrap_err().to_string();
+            let error = parse(text, &report).unwrap_err().to_string();
             assert!(error.starts_with(&format!("t.toml:{place}: ")), "{text}: {error}");
             assert!(error.contains(hint), "{text}: {error}");
         }

@@ -12,34 +12,8 @@ use toml::de::DeTable;
 /// A Markdown code fence, which is often copied along with the text.
 const FENCE: &str = "```";
 
-/// Decodes the bytes of a file as UTF-8 or UTF-16.
-pub(super) fn decode(bytes: &[u8]) -> String {
-    // Detect UTF-16 by its byte order mark, or by a zero byte in the first character. A
-    // configuration begins with an ASCII character, which has a zero byte in UTF-16.
-    let unit = match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => u16::from_be_bytes,
-        // Invalid UTF-8 is harmless in a comment. Elsewhere, no value accepts the replacement
-        // character.
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-
-    let (units, _) = bytes.as_chunks();
-    String::from_utf16_lossy(&units.iter().copied().map(unit).collect::<Vec<_>>())
-}
-
-/// The prefix of the comment that carries this machine's own `netns`. The comment is appended to
-/// the text of the shared file.
-pub(super) const OWN_NETNS: &str = "\n#: netns of this machine: ";
-
-/// Returns the part of a configuration that is the same on all machines.
-fn shared_part(text: &str) -> &str {
-    text.split_once(OWN_NETNS).map_or(text, |(shared, _)| shared)
-}
-
-/// Returns the shared configuration with invisible characters removed and look-alikes replaced.
-pub fn plain(text: &str) -> Cow<'_, str> {
-    let text = shared_part(text);
+/// Returns a text with invisible characters removed and look-alikes replaced.
+pub(super) fn plain(text: &str) -> Cow<'_, str> {
     // Classic Mac OS ends lines with a bare `\r`.
     let has_cr_newlines = text.contains('\r') && !text.contains('\n');
     let is_fenced = text.trim_start().starts_with(FENCE);
@@ -69,8 +43,8 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 ///
 /// The hash has only 48 bits, so that it stays exact when Prometheus stores it as a floating-point
 /// number.
-pub(crate) fn hash(text: &str) -> u64 {
-    crate::text::fnv::hash64(shared_part(text)) & 0xffff_ffff_ffff
+pub(super) fn hash(text: &str) -> u64 {
+    crate::text::fnv::hash64(text) & 0xffff_ffff_ffff
 }
 
 /// Returns a value with look-alikes replaced by ASCII, and nested quotes stripped.
@@ -106,22 +80,6 @@ pub(super) fn ascii(c: char) -> char {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const TEXT: &str = "[interface]\nname = \"grün\" # ☺ 𝄞\n";
-
-    #[test]
-    fn utf_16_is_read_with_and_without_a_byte_order_mark() {
-        for mark in ["", "\u{feff}"] {
-            let text = format!("{mark}{TEXT}");
-            let units = || text.encode_utf16();
-            assert_eq!(decode(&units().flat_map(u16::to_le_bytes).collect::<Vec<_>>()), text);
-            assert_eq!(decode(&units().flat_map(u16::to_be_bytes).collect::<Vec<_>>()), text);
-            assert_eq!(decode(text.as_bytes()), text);
-        }
-        for short in [&b""[..], b"\0", b"a", b"\xff\xfe", b"\xff\xfea"] {
-            decode(short);
-        }
-    }
 
     #[test]
     fn characters_that_look_like_toml_are_toml() {

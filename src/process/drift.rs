@@ -4,8 +4,7 @@
 use std::path::Path;
 
 use crate::cause::{Cause, Context};
-use crate::config;
-use crate::config::parser;
+use crate::config::Document;
 use crate::health::status::Status;
 use crate::process::parent::LastKnownGood;
 use crate::text;
@@ -17,8 +16,8 @@ pub(crate) struct Drift {
 }
 
 impl Drift {
-    /// Compares the file with the configuration in use. A change of comments alone does not count.
-    pub(crate) fn detect(status: &Status, state_directory: Option<&Path>) -> Option<Self> {
+    /// Compares the settings of the file with those in use. Comments and layout do not count.
+    pub(crate) fn detect(status: &Status) -> Option<Self> {
         let running = status.configuration.as_ref()?;
         // Skip a path such as `/dev/stdin`, which refers to a different file in this process than
         // in the daemon.
@@ -27,17 +26,14 @@ impl Drift {
         }
 
         // Ignore errors: `doctor` and `check` report an unreadable or invalid file separately.
-        let text = config::read(&running.path).ok()?;
-        let has_same_settings = |loaded: String| settings(&loaded).eq(settings(&text));
-        let is_same_text = config::hash(&text) == running.hash
-            || loaded_text(status, state_directory).is_some_and(has_same_settings);
-
-        let file = parser::parse_for_all(&text, &running.path).ok();
-        // Compare `netns` separately, because it may come from this machine's `hushwire.netns`.
-        let is_same_netns = file.as_ref().is_none_or(|file| {
-            file.interface.netns.as_ref().map(ToString::to_string) == status.interface.netns
+        let document = Document::read(&running.path).ok()?;
+        let file = document.settings().ok();
+        let is_loaded = file.as_ref().map_or(document.text_hash() == running.hash, |file| {
+            // Compare `netns` separately, because it may come from this machine's `hushwire.netns`.
+            status.settings_hash == Some(file.settings_hash)
+                && file.interface.netns.as_ref().map(ToString::to_string) == status.interface.netns
         });
-        if is_same_text && is_same_netns {
+        if is_loaded {
             return None;
         }
 
@@ -61,14 +57,9 @@ impl Drift {
     }
 }
 
-/// Returns the text of the configuration in use, if the state directory has a copy of it.
-pub(crate) fn loaded_text(status: &Status, state_directory: Option<&Path>) -> Option<String> {
+/// Returns the configuration file in use, if the state directory has a copy of it.
+pub(crate) fn loaded_copy(status: &Status, state_directory: Option<&Path>) -> Option<Document> {
     let running = status.configuration.as_ref()?;
     let copy = LastKnownGood::of(&running.path, state_directory).read();
-    copy.filter(|text| config::hash(text) == running.hash)
-}
-
-/// Returns the lines that are neither empty nor a comment.
-fn settings(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+    copy.filter(|copy| copy.text_hash() == running.hash)
 }

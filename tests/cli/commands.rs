@@ -669,10 +669,9 @@ fn key_file_loads_as_powershell_saves_it() {
     let marked = format!("\u{feff}{line}");
     let utf_16 =
         |text: &str, order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect();
-    let encodings: [Vec<u8>; 4] = [
+    let encodings: [Vec<u8>; 3] = [
         utf_16(&marked, u16::to_le_bytes),
         utf_16(&marked, u16::to_be_bytes),
-        utf_16(&line, u16::to_le_bytes),
         marked.clone().into(),
     ];
     for bytes in encodings {
@@ -681,6 +680,38 @@ fn key_file_loads_as_powershell_saves_it() {
         assert!(text(&checked.stdout).contains(text(&public).trim()), "{checked:?}");
         assert_eq!(hushwire_with_input(&["pubkey"], &bytes).stdout, public);
     }
+}
+
+#[test]
+fn utf_16_without_a_byte_order_mark_is_an_error_about_a_zero_byte() {
+    let unmarked = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let is_refused = |stderr: &[u8], name: &str| {
+        let said = text(stderr);
+        assert!(
+            said.contains(&format!("{name} has a zero byte")) && said.contains("iconv"),
+            "{said}"
+        );
+    };
+    for (name, named) in [
+        ("hushwire.toml", "the file"),
+        ("private.key", "private.key"),
+        ("hushwire.netns", ".netns"),
+    ] {
+        let scratch = Scratch::new();
+        let config = scratch.path("hushwire.toml");
+        std::fs::write(&config, "[interface]\naddress = [\"10.99.0.1/24\"]\n").unwrap();
+        std::fs::write(scratch.path("hushwire.netns"), "# none\n").unwrap();
+        assert!(hushwire(&["genkey", "--out", &scratch.path("private.key")]).status.success());
+
+        let file = scratch.path(name);
+        std::fs::write(&file, unmarked(&std::fs::read_to_string(&file).unwrap())).unwrap();
+        let checked = hushwire(&["check", "--config", &config]);
+        assert_eq!(checked.status.code(), Some(2), "{checked:?}");
+        is_refused(&checked.stderr, named);
+    }
+
+    let key = unmarked(text(&hushwire(&["genkey"]).stdout).as_ref());
+    is_refused(&hushwire_with_input(&["pubkey"], &key).stderr, "the key");
 }
 
 #[test]

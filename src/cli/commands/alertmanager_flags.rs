@@ -65,8 +65,8 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
-    let (config, _) = read_or_last_known_good(path, environment, |text| {
-        load::parse_for_flags(text, path, environment, deployment)
+    let (config, _) = read_or_last_known_good(path, environment, |file| {
+        load::parse_for_flags(file, environment, deployment)
     })?;
     let ClusterFlags { mut flags, remarks } = cluster_flags(&config);
     for text in remarks {

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::cli::ConfigFile;
-use crate::config::parser;
+use crate::config::Document;
 use crate::overlay;
 use crate::process::LastKnownGood;
 use crate::process::unit::firewall::{self, Installed};
@@ -63,8 +63,7 @@ pub(super) fn install(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    let config =
-        read_or_last_known_good(path, environment, |text| parser::parse_for_all(text, path));
+    let config = read_or_last_known_good(path, environment, Document::settings);
     if config.is_err()
         && let Err(error) = firewall::block_addresses_in_invalid_file(path, &last_known_good)
     {

@@ -21,7 +21,9 @@ use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
 use crate::config::strict::Strict;
-use crate::config::{self, Host, PeerEndpoint, Protocol, ValueError, network, parser, values};
+use crate::config::{
+    self, Document, Host, PeerEndpoint, Protocol, ValueError, network, parser, values,
+};
 use crate::deployment::Deployment;
 use crate::overlay;
 use crate::pages::README;
@@ -266,7 +268,8 @@ fn require_file(config: &Path) -> Result<(), Failure> {
 /// Refuses a configuration whose `private_key_file` is not the file that this command writes.
 fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Failure> {
     let config = if config.is_dir() { &config.join(DEFAULT_FILE_NAME) } else { config };
-    let Some(named) = parser::private_key_file(config) else { return Ok(()) };
+    let named = Document::read_shared(config).ok().and_then(|file| file.private_key_file());
+    let Some(named) = named else { return Ok(()) };
 
     // Resolve the directory by itself if the key does not exist yet.
     let resolve = |path: &Path| {
@@ -407,8 +410,7 @@ fn filter(arguments: &InitArgs) -> String {
 /// Returns true if the configuration file has `[filter]`, a section that may appear only once.
 fn has_filter(config: &Path) -> bool {
     // On a new machine, there is no file yet.
-    let text = config::read(config).unwrap_or_default();
-    config::plain(&text).lines().any(|line| line.trim_start().starts_with("[filter]"))
+    Document::read_shared(config).is_ok_and(|file| file.has_section("filter"))
 }
 
 /// Returns a `[[peer]]` block. The argument parsers reject any character that TOML would need

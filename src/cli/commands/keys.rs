@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::keyfile::{KeyFile, NotWritten};
 use super::{Failure, remark};
-use crate::config;
+use crate::config::ValueError;
 use crate::sys::file;
 use crate::tunnel::{KEY_BASE64_LEN, KEY_LEN, PresharedKey, PrivateKey, PublicKey};
 
@@ -144,16 +144,18 @@ fn warn_if_others_may_read() {
 fn read_public_key(input: impl Read) -> Result<PublicKey, Failure> {
     let text = file::read_stream(input, file::MAX_LEN)
         .map_err(|error| Failure::failed(format_args!("cannot read standard input: {error}")))?;
-    let text = config::decode_key(text);
+    let text = file::decode(&text);
 
     // `wg` has one message for every invalid key.
     let no_key = || Failure::failed("Key is not the correct length or format");
     let (key, rest) = text.split_at_checked(KEY_BASE64_LEN).ok_or_else(no_key)?;
+    if key.contains('\0') {
+        return Err(Failure::failed(ValueError::zero_byte("the key")));
+    }
     // `is_ascii_whitespace` would reject the vertical tab, which `isspace` in `wg` accepts.
-    if !rest.iter().all(|byte| b"\0\t\n\x0b\x0c\r ".contains(byte)) {
+    if !rest.chars().all(|c| "\0\t\n\x0b\x0c\r ".contains(c)) {
         return Err(Failure::failed("Trailing characters found after key"));
     }
 
-    let key = std::str::from_utf8(key).map_err(|_| no_key())?;
     Ok(key.parse::<PrivateKey>().map_err(|_| no_key())?.public_key())
 }

@@ -7,31 +7,29 @@ use std::path::{Path, PathBuf};
 
 use super::Environment;
 use crate::config::model::{Config, Keys};
-use crate::config::{self, Errors, ServiceUser, loader};
+use crate::config::{self, Document, Errors, ServiceUser, loader};
 use crate::deployment::Deployment;
 use crate::process::unit::Unit;
 
 /// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the
 /// service can read the files: hushwire may have been started by hand.
 pub(super) fn parse(
-    text: &str,
-    path: &Path,
+    document: &Document,
     environment: &Environment,
     deployment: &Deployment,
 ) -> Result<(Config, Keys), Errors> {
-    loader::parse(text, path, &key_sources(path, environment, deployment), deployment)
+    loader::parse(document, &key_sources(document.path(), environment, deployment), deployment)
 }
 
 /// Like [`parse`], but falls back to the keys next to the configuration. Alertmanager may need its
 /// cluster flags at boot, before a secret store is mounted.
 pub(super) fn parse_for_flags(
-    text: &str,
-    path: &Path,
+    document: &Document,
     environment: &Environment,
     deployment: &Deployment,
 ) -> Result<(Config, Keys), Errors> {
-    parse(text, path, environment, deployment).or_else(|errors| {
-        loader::parse(text, path, &environment.config, deployment).map_err(|_| errors)
+    parse(document, environment, deployment).or_else(|errors| {
+        loader::parse(document, &environment.config, deployment).map_err(|_| errors)
     })
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{Environment, Failure, load, read_or_last_known_good};
-use crate::config;
+use crate::config::Document;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::health::status::Status;
@@ -30,9 +30,9 @@ struct CachedConfig {
 #[derive(PartialEq)]
 struct CacheKey {
     path: PathBuf,
-    text: Option<String>,
+    file: Option<Document>,
     /// The hash of the daemon's configuration, and the daemon's public key. A reload that changes
-    /// the last good copy or the private key changes one of them, even if `text` stays the same.
+    /// the last good copy or the private key changes one of them, even if `file` stays the same.
     loaded_hash: u64,
     public_key: String,
 }
@@ -53,12 +53,12 @@ impl RunningConfig {
         };
         let key = CacheKey {
             path: running.path.clone(),
-            text: config::read(&running.path).ok(),
+            file: Document::read(&running.path).ok(),
             loaded_hash: running.hash,
             public_key: status.interface.public_key.clone(),
         };
         let read = || {
-            let parse = |text: &str| load::parse(text, &running.path, environment, deployment);
+            let parse = |file: &Document| load::parse(file, environment, deployment);
             read_or_last_known_good(&running.path, environment, parse).map(|(config, _)| config)
         };
 

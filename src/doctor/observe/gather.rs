@@ -6,7 +6,7 @@ use super::conflicts::find_conflicts;
 use super::files;
 use super::settle::fetch_settled;
 use crate::config::model::{Config, Keys};
-use crate::config::{self, Errors};
+use crate::config::{self, Document, Errors};
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::doctor::facts::{Daemon, Facts};
@@ -29,8 +29,8 @@ pub(crate) struct Sources<'a> {
     pub(crate) start_command: fn(&Path) -> String,
     /// Reads a file and its keys, as the service would.
     pub(crate) load: &'a dyn Fn(&Path) -> Loaded,
-    /// Parses an earlier text of a file, and reads its keys.
-    pub(crate) parse: &'a dyn Fn(&str, &Path) -> Loaded,
+    /// Parses a copy of a file, and reads its keys.
+    pub(crate) parse: &'a dyn Fn(&Document) -> Loaded,
 }
 
 impl Sources<'_> {
@@ -57,7 +57,7 @@ impl Sources<'_> {
             Err(errors) => (None, Some(errors)),
         };
         let public_key = file.as_ref().map(|(_, keys)| keys.private.public_key().to_string());
-        let next_config = file.or_else(|| self.parse_copy(last_good.read(), path));
+        let next_config = file.or_else(|| self.parse_copy(last_good.read()));
 
         let mut conflicts = match &next_config {
             Some((config, _)) => take_conflicts(config, daemon.as_mut().ok()),
@@ -70,9 +70,9 @@ impl Sources<'_> {
         // Prefer the configuration that the daemon has loaded, because changes to the file have no
         // effect until a reload.
         let status = daemon.as_ref().ok().map(|daemon| &daemon.state);
-        let loaded_text =
-            status.and_then(|status| drift::loaded_text(status, self.state_directory));
-        let (config, keys) = self.parse_copy(loaded_text, path).or(next_config).unzip();
+        let loaded_copy =
+            status.and_then(|status| drift::loaded_copy(status, self.state_directory));
+        let (config, keys) = self.parse_copy(loaded_copy).or(next_config).unzip();
 
         let facts = Facts {
             interface: self.interface.to_owned(),
@@ -90,8 +90,8 @@ impl Sources<'_> {
 
     /// Parses a saved copy of the file. Errors are ignored, because the operator can fix only the
     /// file itself.
-    fn parse_copy(&self, text: Option<String>, path: &Path) -> Option<(Config, Keys)> {
-        (self.parse)(&text?, path).ok()
+    fn parse_copy(&self, copy: Option<Document>) -> Option<(Config, Keys)> {
+        (self.parse)(&copy?).ok()
     }
 }
 

@@ -3,17 +3,17 @@
 use std::cell::OnceCell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::config::model::Config;
-use crate::config::{self, Errors, Revoked, Site, parser};
+use crate::config::{Document, Errors, Revoked, Site};
 use crate::process::clock;
 
 /// One load of the configuration. A worker that replaces a crashed one gets the same instance.
 pub(super) struct LoadedConfig {
-    text: String,
+    document: Document,
     config: Config,
     key_files: Vec<PathBuf>,
     /// Why the last good copy was loaded instead of the file; `None` if the file itself was loaded.
@@ -23,23 +23,21 @@ pub(super) struct LoadedConfig {
     /// A memory file in which a worker saves the changes of `wg set` for the next worker. The
     /// changes last until the next reload. The parent never reads this file.
     settings_file: OnceCell<OwnedFd>,
-    hash: u64,
     /// The Unix time at which the configuration was read.
     loaded_at: f64,
 }
 
 impl LoadedConfig {
-    /// Parses the text of the file at `path`.
+    /// Parses a configuration file.
     ///
     /// # Errors
     /// All errors, except those in key files.
-    pub(super) fn parse(text: String, path: &Path) -> Result<Self, Errors> {
-        let config = parser::parse_for_all(&text, path)?;
+    pub(super) fn parse(document: Document) -> Result<Self, Errors> {
+        let (config, path) = (document.settings()?, document.path());
         let key_files = config.key_files.all.iter().map(|file| path.with_file_name(file)).collect();
 
         Ok(Self {
-            hash: config::hash(&text),
-            text,
+            document,
             config,
             key_files,
             fallback_reason: None,
@@ -54,8 +52,8 @@ impl LoadedConfig {
         Self { fallback_reason: Some(fallback_reason), revoked, ..self }
     }
 
-    pub(super) fn text(&self) -> &str {
-        &self.text
+    pub(super) fn document(&self) -> &Document {
+        &self.document
     }
 
     /// Returns the paths of the key files as configured. Copies in systemd's credentials directory
@@ -74,7 +72,7 @@ impl LoadedConfig {
     }
 
     pub(super) fn hash(&self) -> u64 {
-        self.hash
+        self.document.text_hash()
     }
 
     pub(super) fn loaded_at(&self) -> f64 {

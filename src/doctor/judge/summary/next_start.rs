@@ -236,7 +236,7 @@ mod tests {
             })
         };
         let invalid = || parser::parse_for_all("[filter", Path::new("hushwire.toml")).err();
-        let missing = || parser::read(Path::new("/nonexistent/hushwire.toml")).err();
+        let missing = || parser::load_for_all(Path::new("/nonexistent/hushwire.toml")).err();
         let alone = "so a restarted member runs alone";
         assert!(without(invalid(), |_| ()).ends_with(alone));
         assert!(without(invalid(), Scene::stop).ends_with(alone));
