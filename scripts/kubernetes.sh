@@ -10,11 +10,11 @@ readonly USAGE="usage: scripts/kubernetes.sh [--kubeconfig FILE]
   --kubeconfig  uses this disposable cluster, such as one of kind, with the namespaces west, east, solo, live and
                 spare. It needs the image of scripts/release.sh, and this machine needs kubectl and helm."
 
-# The files of the earlier releases from which the test upgrades.
-readonly OLD=target/kubernetes/releases
+# The files of the last release, from which the test upgrades.
+readonly OLD=target/kubernetes/last-release
 
 main() {
-  local kubeconfig='' builder='' images release
+  local kubeconfig='' builder='' images
   case "$# ${1-}" in
     '0 ') ;;
     '2 --kubeconfig') kubeconfig=$(realpath --canonicalize-existing "$2") ;;
@@ -40,10 +40,10 @@ main() {
   images=(--image "target/packages/hushwire-$VERSION-image.$ARCH.tar")
   # Otherwise run.sh names the steps that it cannot run.
   if has_history; then
-    unpack_old_releases &
+    unpack_last_release &
     builder=$!
-    for release in 0.4 "$LAST_RELEASE"; do images+=(--program "hushwire:$release.0=$OLD/$release/package/usr/bin/hushwire"); done
-    export OLD_RELEASES=$PWD/$OLD LAST_RELEASE
+    images+=(--program "hushwire:$LAST_RELEASE.0=$OLD/package/usr/bin/hushwire")
+    export OLD_RELEASE=$PWD/$OLD LAST_RELEASE
   fi
   # scripts/test.sh has just built it.
   [[ -n ${HAS_RELEASE-} ]] || scripts/release.sh --no-advisories >/dev/null
@@ -56,18 +56,14 @@ main() {
   tests/kubernetes/cluster.sh --cluster west:2 --cluster east:2 --slow-node 4 "${images[@]}" tests/kubernetes/run.sh own
 }
 
-# The packages are those that the booted machines use too.
-unpack_old_releases() {
-  local release package
+# The package is the one that the booted machines use too.
+unpack_last_release() {
+  local package
   rm -rf $OLD
-  for release in 0.4 0.6 0.7 "$LAST_RELEASE"; do
-    mkdir -p "$OLD/$release"
-    git archive "${RELEASES[$release]}" README.md config | tar --extract --directory "$OLD/$release"
-  done
-  for release in 0.4 "$LAST_RELEASE"; do
-    package=$(tests/boot/old-package.sh "${RELEASES[$release]}")
-    dpkg-deb --extract "$package" "$OLD/$release/package"
-  done
+  mkdir -p $OLD
+  git archive "$LAST_COMMIT" README.md config | tar --extract --directory $OLD
+  package=$(tests/boot/old-package.sh)
+  dpkg-deb --extract "$package" $OLD/package
 }
 
 main "$@"

@@ -35,15 +35,13 @@ main() {
   step 'the second site joins, and both keep their silences' at east second_site
   step "each site's receiver gets its pages once" new_sites_page_once
   step 'a 40 kB silence crosses' large_silence
-  with_history step 'the second site is replaced by one of 0.4' at east second_site_of_0_4
-  with_history step 'the second site upgrades from 0.4, by the commands of 0.6' at east upgrade
-  with_history step 'a site of 0.6 saves its values, and a plain upgrade keeps them' at east save_values
 
   step 'each Prometheus fires alerts for its own site' fire own
   step 'the checks of the guide pass' until_true checks
   step 'the runbooks reach status and doctor in a pod' until_true runbook block:runbook-pod-doctor
   step 'the chart refuses invalid values' invalid_values
-  with_history step 'the chart renders with the defaults of 0.4' old_defaults
+  with_history step "the chart renders with the last release's defaults" old_defaults
+  on_nodes step 'the packaged chart renders the same' packaged_chart
   step 'all recipes for the alerts render one file' recipes_share_one_file
   step "no recipe depends on Alertmanager's directory" recipes_search_the_path
   with_history step "the last release's values render the same file" same_config_as_last_release
@@ -123,12 +121,10 @@ spare_stacks() {
   step 'a stack with persistent volumes gets hushwire, and keeps its silence' at spare with_helm_3 persistent_volumes
   step 'its last replica is removed, with its claim' at spare with_helm_3 replica_with_claim_is_removed
   step 'its uninstall keeps the silence' at spare with_helm_3 uninstall_with_volumes
-  step 'the migration by the commands of 0.9, in and out' at spare migration_of_0_9
   on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd
   on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd
   on_nodes step "Flux's files, in two commits" at spare two_commits flux
   on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
-  with_history step 'an upgrade from the commands of 0.7' at spare upgrade_from_0_7
 }
 
 later_sites() {

@@ -3,7 +3,7 @@
 # Sites share a directory here, so the files are named after them, as in the guide for Argo CD and Flux.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-# Prints the guide's command that loads the file of the current site. `run` also types earlier guides, which lack it.
+# Prints the guide's command that loads the file of the current site.
 load_command() {
   guides_root=$ROOT guide_block block:kubernetes-load-names | sed "s#\./hushwire\.env#$work/$site.env#"
 }
@@ -44,7 +44,7 @@ use_other_names() {
   stack_release=prom POD=alertmanager-prom-kube-prometheus-stack-alertmanager
 }
 
-# Replaces the examples' namespace in text that does not use the file: YAML, the runbooks, and the guides of earlier releases.
+# Replaces the examples' namespace in text that does not use the file: YAML, the runbooks, and the guide of the last release.
 in_namespace() {
   sed "s/alerting/$site/g"
 }

@@ -152,9 +152,9 @@ has_silence_of_ours() {
   api "$1" api/v2/silences | jq --exit-status "any(.status.state == \"active\" and .createdBy != \"test\") == $2"
 }
 
-# Omits empty lines, and the empty field that the guard renders. Files before 0.9 leave the port's protocol to the API server.
+# Omits empty lines, and the empty field that the guard renders.
 stack_manifest() {
-  h get manifest "$stack_release" | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d" -e 's/,"protocol":"TCP"//'
+  h get manifest "$stack_release" | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d"
 }
 
 # Installs a stack with the default of one replica, and with a silence whose comment is the site's name.

@@ -15,9 +15,9 @@ on_nodes() {
   if [[ $MODE == own ]]; then "$@"; else echo "NOT RUN, because it needs the test clusters: Kubernetes, $2"; fi
 }
 
-# with_history step TITLE COMMAND...: runs a step that also needs earlier releases.
+# with_history step TITLE COMMAND...: runs a step that also needs the last release.
 with_history() {
-  if [[ $MODE == own && -z ${OLD_RELEASES-} ]]; then
+  if [[ $MODE == own && -z ${OLD_RELEASE-} ]]; then
     echo "NOT RUN, because it needs git's history: Kubernetes, $2"
   else
     on_nodes "$@"

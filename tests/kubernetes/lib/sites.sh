@@ -12,7 +12,7 @@ prepare() {
   touch log
   # Helm keeps nothing in the user's home.
   export HELM_CACHE_HOME=$work/helm HELM_CONFIG_HOME=$work/helm HELM_DATA_HOME=$work/helm
-  # The user's image, and the variable of earlier guides. Another tag shows that it replaces the image of the values.
+  # The user's image. Another tag shows that it replaces the image of the values.
   export image=hushwire:$VERSION
   [[ $MODE != own ]] || image=hushwire:latest
   for site in west solo live; do create_site west; done

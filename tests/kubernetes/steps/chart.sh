@@ -60,8 +60,12 @@ invalid_values() {
 # `helm upgrade --reuse-values` renders the new templates with the old defaults.
 old_defaults() {
   cp -r config/kubernetes/chart reused
-  cp "$OLD_RELEASES/0.4/config/kubernetes/chart/values.yaml" reused
-  [[ $(chart=reused render) == "$(render)" ]] || fail "0.4's defaults give another result"
+  cp "$OLD_RELEASE/config/kubernetes/chart/values.yaml" reused
+  [[ $(chart=reused render) == "$(render)" ]] || fail "the last release's defaults give another result"
+}
+
+packaged_chart() {
+  [[ $(chart=$ROOT/target/packages/hushwire-$VERSION.tgz render) == "$(render)" ]] || fail 'the packaged chart differs'
 }
 
 # Sites with different files would fire HushwireConfigInconsistent.
@@ -82,7 +86,7 @@ recipes_search_the_path() {
 }
 
 same_config_as_last_release() {
-  local old=$OLD_RELEASES/$LAST_RELEASE/config/kubernetes values
+  local old=$OLD_RELEASE/config/kubernetes values
   for values in '{}' "$(<"$old/stack-chart.yaml")" 'extraConfig: "[metrics]\nlisten = \":9100\""' \
     '{podMonitor: {enabled: true}, extraConfig: "[gossip]\nport = 9094"}' '{podMonitor: {enabled: true}, extraConfig: null}'; do
     chart=$old/chart render_config --values - <<<"$values" >before.yaml

@@ -107,7 +107,7 @@ another_pair() {
 later_site() {
   local before
   # Without git's history, no earlier step has set up west.
-  [[ -n ${OLD_RELEASES-} ]] || one_cluster
+  [[ -n ${OLD_RELEASE-} ]] || one_cluster
   before=$(pod_ids)
   change_to_node_ports
   guide_part block:kubernetes-sites-keys 'init-site east'
