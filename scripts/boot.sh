@@ -2,7 +2,7 @@
 # Tests the packages on booted machines, with Debian's own Alertmanager, Docker and podman.
 #
 # Each step of tests/boot/steps.txt gets a fresh machine. Needs root and some minutes. The first run takes longer: it
-# downloads a tree of 150 MB for each release, and builds the packages of earlier versions.
+# downloads a tree of 150 MB for each release, and builds the package of the last release.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/owner.sh"
@@ -113,13 +113,13 @@ can_run() {
   [[ $1 != podman_* || $release != bookworm ]]
 }
 
-# has_old_version STEP: returns true unless the step needs an earlier release that cannot be built here.
+# has_old_version STEP: returns true unless the step needs the last release, and that cannot be built here.
 has_old_version() {
   [[ ${old_version[$1]} == - ]] || has_history
 }
 
 collect_packages() {
-  local name version package
+  local name package
   # scripts/test.sh has just built them.
   if [[ -z ${HAS_RELEASE-} ]]; then
     scripts/package.sh >/dev/null
@@ -130,10 +130,9 @@ collect_packages() {
   cp target/image/hushwire "$run/"
   for name in "${chosen[@]}"; do
     [[ $name != *_with_label ]] || collect_newer_alertmanager
-    version=${old_version[$name]}
-    [[ $version != - ]] || continue
-    package=$(tests/boot/old-package.sh "${RELEASES[${version/last/$LAST_RELEASE}]}")
-    ln -sf "$package" "$run/$version.deb"
+    [[ ${old_version[$name]} == last ]] || continue
+    package=$(tests/boot/old-package.sh "$LAST_COMMIT")
+    ln -sf "$package" "$run/last.deb"
   done
 }
 

@@ -62,7 +62,7 @@ unpack_last_release() {
   rm -rf $OLD
   mkdir -p $OLD
   git archive "$LAST_COMMIT" README.md config | tar --extract --directory $OLD
-  package=$(tests/boot/old-package.sh)
+  package=$(tests/boot/old-package.sh "$LAST_COMMIT")
   dpkg-deb --extract "$package" $OLD/package
 }
 

@@ -155,8 +155,8 @@ main() {
   run_parts
 }
 
-# These are the same for each checkout, and take minutes: the booted machines' Debian tree, the packages of earlier
-# releases, and the dependencies of the test packages. Cargo still compiles our own code for each checkout.
+# These are the same for each checkout, and take minutes: the booted machines' Debian tree, the package of the last
+# release, and the dependencies of the test packages. Cargo still compiles our own code for each checkout.
 # The cache is root's, so another user's clone does without it.
 use_cache() {
   local directory
@@ -179,7 +179,7 @@ check_prerequisites() {
   ((EUID != 0)) || [[ -c /dev/net/tun ]] ||
     lacks '/dev/net/tun is missing: run "modprobe tun", or start this container with --privileged'
   includes gate || return 0
-  has_history || echo "without git's history: the tests with earlier releases will not run"
+  has_history || echo "without git's history: the tests with the last release will not run"
   includes all || return 0
   need_rustup 'the targets of other architectures'
   command -v micromamba >/dev/null || command -v actionlint >/dev/null ||
@@ -476,7 +476,7 @@ binary_is_small() {
 
 part_last_release() {
   has_history || { not_run "git's history" "the build of version $LAST_RELEASE" && return; }
-  as_root tests/boot/old-package.sh "${RELEASES[$LAST_RELEASE]}"
+  as_root tests/boot/old-package.sh "$LAST_COMMIT"
 }
 
 part_boot_tree() {

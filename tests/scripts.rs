@@ -70,21 +70,24 @@ fn source_archive_has_a_date_and_no_history() {
 
 #[test]
 #[ignore = "needs git: scripts/test.sh runs it"]
-fn missing_release_is_an_error_only_in_a_full_clone_that_has_others() {
-    let history = |depth: u8, releases: &str| {
+fn missing_release_is_an_error_only_in_a_clone_with_our_history() {
+    let history = |depth: u8, early: &str, last: &str| {
         run(&format!(
             "git init --quiet --initial-branch main origin
-            for it in 1 2; do git -C origin -c user.name=a -c user.email=a@example.org commit -qm $it --allow-empty; done
+            for it in 1 2 3; do git -C origin -c user.name=a -c user.email=a@example.org commit -qm $it --allow-empty; done
             git clone --quiet --bare --depth {depth} \"file://$PWD/origin\" .git
-            sed -i 's/ RELEASES=(/ UNUSED=(/' common.sh; . ./common.sh; declare -A RELEASES=({releases})
+            sed -i -E 's/(EARLY_COMMIT)=\\w+/\\1={early}/; s/(LAST_COMMIT)=\\w+/\\1={last}/' common.sh; . ./common.sh
             if has_history; then echo yes; else echo no; fi"
         ))
     };
-    assert_eq!(history(9, "[0.1]=HEAD~ [0.2]=HEAD"), (Some(0), "yes".to_owned()));
-    assert_eq!(history(1, "[0.1]=HEAD~ [0.2]=HEAD"), (Some(0), "no".to_owned()));
-    assert_eq!(history(9, "[0.1]=1111111 [0.2]=2222222"), (Some(0), "no".to_owned()));
-    let (code, said) = history(9, "[0.1]=1111111 [0.2]=HEAD");
-    assert!(code == Some(1) && said.contains("lacks the commit of 0.1 (1111111)"), "{said}");
+    assert_eq!(history(9, "HEAD~2", "HEAD~"), (Some(0), "yes".to_owned()));
+    assert_eq!(history(1, "HEAD~2", "HEAD~"), (Some(0), "no".to_owned()));
+    assert_eq!(history(9, "1111111", "2222222"), (Some(0), "no".to_owned()));
+    let (code, said) = history(9, "HEAD~2", "2222222");
+    assert!(
+        code == Some(1) && said.contains("lacks the commit of") && said.contains("(2222222)"),
+        "{said}"
+    );
 }
 
 /// Runs a script in which `apt_install` is `apt-install.sh` with `./policy` as its policy. The

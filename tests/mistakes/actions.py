@@ -464,12 +464,7 @@ def upgrade(host: Host, hosts: list[Host]) -> list[Line]:
 
 
 def downgrade(host: Host, _: list[Host]) -> list[Line]:
-    lines = host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
-    if host.kind is not Kind.BY_NAME:
-        return lines
-    # Older versions read `netns` only from the shared file.
-    setting = rf"""printf '[interface]\nnetns = "docker:alertmanager"\n' >>{FILE}"""
-    return host.do(setting, "hushwire reload") + lines + roll_out(host)
+    return host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:

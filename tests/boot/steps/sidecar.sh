@@ -75,10 +75,10 @@ sidecar_host_network() {
 }
 
 sidecar_to_run() {
-  dpkg-deb --extract "$run/0.11.deb" "$work/old"
+  dpkg-deb --extract "$run/last.deb" "$work/old"
   with_sidecars "$work/old/usr/bin/hushwire"
   type_in 'docker compose exec hushwire /hushwire --version'
-  said 'hushwire 0.11'
+  said "$("$work/old/usr/bin/hushwire" --version)"
   has_sidecar=false
   on_each change_to_run
   on_each type_pod_block block:run-check
