@@ -7,7 +7,7 @@
     switch: ansible-playbook -i {{ ansible_inventory_sources | join(' -i ') }} {{ playbook_dir }}/../../switch.yml
     is_first: "{{ inventory_hostname == 'machine1.example.org' }}"
   tasks:
-    - name: Run the role as a playbook from before 0.9 does, with root's uid
+    - name: Run the role by its default entry point, with root's uid
       ansible.builtin.include_role:
         name: hushwire
       vars:

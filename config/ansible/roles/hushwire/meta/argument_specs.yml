@@ -79,7 +79,7 @@ argument_specs:
     short_description: Step 3 of playbook.yml, which adds C(hushwire_strict) to the shared file
     options: {}
   main:
-    short_description: The first play of switch.yml, and of playbooks from before 0.9
+    short_description: The first play of switch.yml, and the default entry point
     options:
       <<: *shared
       hushwire_switch:

@@ -1,4 +1,4 @@
 ---
-# For switch.yml, and playbooks from before 0.9.
+# For switch.yml, and plays with `roles: [hushwire]`.
 - name: Start the member on the overlay
   ansible.builtin.import_tasks: switch/attach.yml

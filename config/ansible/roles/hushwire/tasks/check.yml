@@ -11,11 +11,11 @@
   changed_when: false
   check_mode: false
   any_errors_fatal: true
-  when: _hushwire_can_check
+  when: _hushwire_is_there
 
 - name: Share the report
   ansible.builtin.set_fact:
-    _hushwire_report: "{{ (_hushwire_check.stdout | from_json if _hushwire_can_check else assumed) | combine(machine) }}"
+    _hushwire_report: "{{ (_hushwire_check.stdout | from_json if _hushwire_is_there else assumed) | combine(machine) }}"
   vars:
     machine:
       host: "{{ inventory_hostname }}"

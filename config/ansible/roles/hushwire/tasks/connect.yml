@@ -19,20 +19,13 @@
 - name: Create and share the keys
   ansible.builtin.import_tasks: keys.yml
 
-- name: Require hushwire 0.9 or later; earlier versions take switch.yml
-  ansible.builtin.command: hushwire --version
-  register: _hushwire_version
-  changed_when: false
-  check_mode: false
-  failed_when: not ansible_check_mode and not _hushwire_can_check
-
 - name: Check the machine
   ansible.builtin.import_tasks: check.yml
 
 - name: Say what this preview lacks
   ansible.builtin.debug:
-    msg: This machine has no key or no current hushwire yet, so the preview assumes that no Alertmanager runs here.
-  when: not _hushwire_can_check
+    msg: This machine has no key or no hushwire yet, so the preview assumes that no Alertmanager runs here.
+  when: not _hushwire_is_there
 
 - name: Plan the run
   ansible.builtin.set_fact:

@@ -8,7 +8,6 @@ _hushwire_has_file: "{{ not (ansible_check_mode and _hushwire_copy is changed) }
 _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
 
 # For the steps of playbook.yml and rollback.yml.
-_hushwire_can_check: "{{ _hushwire_is_there and _hushwire_version.stdout.split()[1] is version('0.9', '>=') }}"
 _hushwire_has_alertmanager: "{{ hushwire_alertmanager | default(true) | string | lower != 'false' }}"
 _hushwire_has_container: "{{ _hushwire_has_alertmanager and hushwire_container != '' }}"
 _hushwire_target: "{{ 'docker:' ~ hushwire_container if _hushwire_has_container else hushwire_unit }}"

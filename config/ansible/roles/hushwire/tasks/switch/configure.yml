@@ -19,13 +19,12 @@
     mode: "0644"
   notify: Restart hushwire
 
-# An earlier run may have been interrupted before the restart. hushwire keeps a copy of the file that it runs with,
-# and a verbatim one if it has adapted that copy for earlier versions. It appends hushwire.netns to both, as a comment.
+# An earlier run may have been interrupted before the restart. hushwire keeps a copy of the file that it runs with.
+# That copy has hushwire.netns at its end, as a comment, and may have a prefix before the lines of `strict`.
 - name: Check whether hushwire runs with this key and this file
   ansible.builtin.shell: >-
     copy=/var/lib/hushwire/etc-hushwire-hushwire.toml &&
-    is_current() { test "$(grep -v '^#: netns of this machine: ' "$1")" = "$(cat /etc/hushwire/hushwire.toml)"; } &&
-    { is_current $copy || is_current $copy.verbatim; } &&
+    test "$(sed '/^#: netns of this machine: /d; s/^#since-0.4# //' $copy)" = "$(cat /etc/hushwire/hushwire.toml)" &&
     case "$(hushwire status --json)" in *'{{ hushwire_public_key }}'*) ;; *) false ;; esac
   register: _hushwire_running
   changed_when: _hushwire_running.rc != 0
