@@ -165,7 +165,7 @@ pub(super) fn read(section: &mut Section<'_>) -> Vec<(usize, PeerEndpoint)> {
     }
 
     // Skip a host name such as `None`, and only warn. The name never resolves, but an error would
-    // reject a file that version 0.2 accepted.
+    // reject files that users have stored.
     for (at, endpoint) in endpoints.extract_if(.., |(_, endpoint)| endpoint.has_undefined_host()) {
         let problem = format!("a template has no value for this machine and wrote \"{endpoint}\"");
         section.warn_at(at, KEY, ValueError::new(problem).hint(NAT_HINT));

@@ -108,7 +108,7 @@ impl<'a> Section<'a> {
         self.value(key, read)
     }
 
-    /// Reads the value of a key that only earlier versions needed.
+    /// Reads the value of a key that stored files may have, although it has no effect.
     pub(super) fn read_legacy<T>(
         &mut self,
         key: &'static str,

@@ -1,8 +1,8 @@
 //! `hushwire-site.toml`: which Kubernetes site a pod belongs to. The Helm chart puts it beside the
 //! configuration.
 //!
-//! It is a file of its own, because all sites share `hushwire.toml`, and version 0.4 rejects a new
-//! key there. Unknown keys are ignored, so that a later chart can add some.
+//! It is a file of its own, because all sites share `hushwire.toml`. Unknown keys are ignored, so
+//! that a later chart can add some.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

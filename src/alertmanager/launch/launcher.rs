@@ -179,8 +179,7 @@ impl Launcher {
             membership.and_then(|membership| self.turn_leave_off(membership));
         // Signal to the firewall table that the member is starting, so that the table resets
         // connections to unreachable peers. Send the signal only if `protects` recognizes the
-        // table: an older version's table would let the signal's datagram through to the gossip
-        // port.
+        // table: without it, the signal's datagram would reach the gossip port.
         if let Some(membership) = membership
             && is_overlay_ready
             && self.survives_connection_reset()

@@ -6,9 +6,8 @@
 //! ```
 //!
 //! If a line has several outages, each word after the name describes one of them. GAP is the number
-//! of seconds since the previous outage ended, and REASON appears when the reason changes. Version
-//! 0.3 neither reads nor writes these words. Without them, only the first start and the last end
-//! are known.
+//! of seconds since the previous outage ended, and REASON appears when the reason changes. A stored
+//! line may lack these words. Then only the first start and the last end are known.
 
 use std::str::FromStr;
 
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_outages_keep_their_times_and_reasons_behind_the_fields_of_0_3() {
+    fn packed_outages_keep_their_times_and_reasons_behind_the_fixed_fields() {
         let outages = [
             outage(100, Some(105), "silent"),
             outage(205, Some(217), "no_route"),

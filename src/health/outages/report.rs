@@ -19,7 +19,7 @@ use crate::tunnel::PublicKey;
 
 /// How far the start or the end of one outage can differ between two logs.
 const MAX_SKEW: u64 = 10;
-/// The longest time between the last heartbeat on disk and a crash. Version 0.3 writes one
+/// The longest time between the last heartbeat on disk and a crash. A stored log may have only one
 /// heartbeat per minute.
 const MAX_HEARTBEAT_AGE: u64 = 120;
 /// The placeholder for the end time of an ongoing outage.
@@ -69,8 +69,8 @@ pub(crate) struct ReportedOutage {
     pub(crate) may_start_later: bool,
     /// The end of the outage; `None` if the outage is ongoing.
     pub(crate) to: Option<u64>,
-    /// The number of outages between `from` and `to`. Only version 0.3 records several outages as
-    /// one.
+    /// The number of outages between `from` and `to`. It exceeds 1 only for a series without
+    /// individual times.
     pub(crate) times: u32,
     /// The label of the [`Cause`]; `None` if the cause is unknown.
     pub(crate) cause: Option<&'static str>,
@@ -331,7 +331,7 @@ impl Logs<'_> {
         Claim::new(&label(log), peer.as_deref(), outage)
     }
 
-    /// Returns the series of outages in the window. Version 0.3 has recorded each series as one
+    /// Returns the series of outages in the window. A stored log may have a series as one
     /// entry, without the individual times and reasons.
     fn series(&self, window: Window) -> Vec<ReportedOutage> {
         let mut found: Vec<ReportedOutage> = Vec::new();

@@ -88,11 +88,10 @@ fn remove_key_copies(unit: &str) -> io::Result<()> {
 }
 
 /// Moves hushwire's directories out of /var/lib/private and /run/private, where systemd has put
-/// them for the `DynamicUser=` of versions before 0.4.
+/// them if the service ever ran with `DynamicUser=`.
 ///
-/// systemd would not move /run/wireguard back, because the unit no longer names it, and old
-/// versions of systemd move nothing back. After a rollback, systemd makes the directories private
-/// again by itself.
+/// systemd would not move /run/wireguard back, because the unit does not name it, and old versions
+/// of systemd move nothing back.
 pub(crate) fn migrate_private_directories() -> io::Result<()> {
     for (parent, name) in [("/var/lib", "hushwire"), ("/run", "hushwire"), ("/run", "wireguard")] {
         let public = Path::new(parent).join(name);

@@ -14,7 +14,7 @@ use crate::sys::file;
 
 /// The suffixes of the files that a start creates in the state directory. Each is appended to the
 /// path of the last good configuration.
-const STATE_FILES: [&str; 4] = ["", ".verbatim", ".member", ".record"];
+const STATE_FILES: [&str; 3] = ["", ".member", ".record"];
 
 pub(crate) struct Transaction<'a> {
     unit: &'a str,

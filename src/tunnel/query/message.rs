@@ -4,7 +4,7 @@
 //! discard them silently: in IPv4 because of a wrong header checksum (RFC 1122 section 3.2.1.2), in
 //! IPv6 because of an unknown option whose action is "discard" (RFC 8200 section 4.2). Linux does
 //! so before its firewall counts them, so queries are invisible on a peer that runs another
-//! WireGuard or an earlier version.
+//! WireGuard.
 
 use std::net::IpAddr;
 

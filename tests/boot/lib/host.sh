@@ -14,7 +14,7 @@ has_table() {
   on nft list table inet hushwire_hush0
 }
 
-# Prints rules, routes and tables, to find those of version 0.1.
+# Prints rules, routes and tables.
 rules() {
   on sh -c 'ip rule; ip -6 rule; ip route; ip -6 route; nft list tables'
 }

@@ -2,7 +2,7 @@
 //!
 //! - [`attacker`]: a peer with a valid key, and its [`attempts`] to pass the filter
 //! - [`outsider`]: a neighbour without a key sends [`crafted`] packets outside of the tunnel
-//! - [`attacks`]: bypasses of the tunnel that version 0.1 allowed
+//! - [`attacks`]: bypasses of the tunnel that a plain WireGuard allows
 //! - [`closed`]: no gossip leaves in plaintext while hushwire does not run
 //! - [`unlisted`]: nor for members that the file here does not have
 //! - [`strict`]: a member outside the overlay gets no plaintext, and no page is blocked
