@@ -3,6 +3,8 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use super::timed_stream::TimedStream;
 
 /// Maximum size of a response body: enough for a list of a few thousand containers, or a large
@@ -36,13 +38,8 @@ pub(crate) fn request(stream: &mut TimedStream, host: &str, path: &str) -> io::R
 
 /// Percent-encodes text for use in a URL (RFC 3986, section 2.1).
 pub(crate) fn escape(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Reads the response to a [`request`].
