@@ -6,13 +6,20 @@
 use std::ops::RangeInclusive;
 
 use jiff::civil::{Date, Time, Weekday};
+use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::{Offset, TimeZone};
-use jiff::{Span, Timestamp};
+use jiff::{Span, SpanRelativeTo, Timestamp};
 
 const DAY: i64 = 86_400;
-const MONTHS: &str =
-    "january february march april may june july august september october november december";
-const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday";
+/// The formats of a date, without the time of day and the zone. A weekday may precede each.
+#[rustfmt::skip]
+const DATES: &[&str] = &[
+    "%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d.%m.%Y", "%d/%m/%Y", "%m/%d/%Y", "%d-%m-%Y", "%m-%d-%Y",
+    "%b %d", "%B %d", "%d %b", "%d %B", "%b %d %Y", "%B %d %Y", "%d %b %Y", "%d %B %Y", "%Y %b %d",
+];
+const WEEKDAYS: [&str; 3] = ["", "%a ", "%A "];
+/// The formats of a time of day.
+const CLOCKS: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M %p", "%I:%M:%S%.f %p"];
 /// The keys that may precede a time, as in `ts=…`, in lower case.
 const KEYS: &str = "t ts time timestamp date tz from to since until start end startsat endsat \
     updatedat activeat";
@@ -166,13 +173,7 @@ impl TimeArg {
         if let Some(time) = parse_unix(&words).or_else(|| parse_relative(&words)) {
             return Ok((time, None));
         }
-        let mut fields = Fields::default();
-        for word in words {
-            fields.add(word).ok_or_else(|| fields.explain(Some(word)))?;
-        }
-        let time = fields.finish().ok_or_else(|| fields.explain(None))?;
-        let repeats_offset = |name| meanings(name).any(|offset| Some(offset) == fields.offset);
-        Ok((time, fields.zone_name.filter(|name| !repeats_offset(name))))
+        parse_civil(&words)
     }
 
     /// Returns the Unix time. A time without an offset is interpreted in `zone`.
@@ -313,181 +314,121 @@ fn parse_unix(words: &[&str]) -> Option<TimeArg> {
 
 /// Parses `now`, Grafana's `now-2h`, and journalctl's `10 min ago`.
 fn parse_relative(words: &[&str]) -> Option<TimeArg> {
-    let text = words.concat();
-    if text == "now" {
-        return Some(TimeArg::SecondsAgo(0));
-    }
-    // Do not join two numbers: `1,5 h ago` is not 15 hours ago.
-    if words.iter().filter(|word| word.contains(|c: char| c.is_ascii_digit())).count() > 1 {
-        return None;
-    }
-    let amount = text.strip_prefix("now-").or_else(|| text.strip_suffix("ago"))?;
-    let (count, unit) = amount.split_at(amount.find(|c: char| !c.is_ascii_digit())?);
-    let unit = match unit {
-        "s" | "sec" | "second" | "seconds" => 1,
-        "m" | "min" | "minute" | "minutes" => 60,
-        "h" | "hour" | "hours" => 3600,
-        "d" | "day" | "days" => DAY,
-        _ => return None,
+    let text = words.join(" ");
+    let amount = match text.strip_prefix("now") {
+        Some("") => "0s",
+        Some(rest) => rest.trim_start().strip_prefix('-')?,
+        None => text.strip_suffix("ago")?,
     };
-    Some(TimeArg::SecondsAgo(i64::from(number::<u32>(count)?) * unit))
+    let span: Span = amount.trim().parse().ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Some(TimeArg::SecondsAgo(duration.as_secs()))
 }
 
-/// The fields of a date and time, which tools print in many orders.
-#[derive(Default)]
-struct Fields<'a> {
-    days_ago: Option<i8>,
-    weekday: Option<Weekday>,
-    year: Option<i16>,
-    month: Option<i8>,
-    day: Option<i8>,
-    clock: Option<Clock>,
-    is_pm: Option<bool>,
-    offset: Option<Offset>,
-    /// A word that fits no other field, and so can only be the name of a zone.
-    zone_name: Option<&'a str>,
+/// Parses a time of day, with its date, offset and zone name in any order.
+fn parse_civil<'a>(words: &[&'a str]) -> Result<(TimeArg, Option<&'a str>), String> {
+    let has_clock = |word: &&str| word.starts_with(char::is_numeric) && word.contains(':');
+    let (clocks, mut rest): (Vec<&str>, Vec<&str>) = words.iter().copied().partition(has_clock);
+    let (iso_date, clock, suffix) = match clocks[..] {
+        [] => return Err(cannot_parse(words)),
+        [word] => split_clock(word),
+        _ => return Err(TIME_RANGE.to_owned()),
+    };
+    rest.extend([iso_date, suffix]);
+    rest.retain(|word| !word.is_empty() && !word.eq_ignore_ascii_case("at"));
+
+    let (time, has_seconds) = take_clock(clock, &mut rest)?;
+    let offset = take_offset(&mut rest);
+    let zone_name = take_zone_name(&mut rest);
+    let date = parse_date(&rest);
+
+    // `03:00-04:00` can be a range, or a time with an offset. Programs print such an offset only
+    // after a full date, and then after a `T` or after seconds.
+    let may_be_range =
+        suffix.starts_with(['-', '–', '/']) && (suffix.contains(':') || suffix.len() <= 3);
+    let is_timestamp =
+        matches!(date, Some(Ok((Day::On(_), _)))) && (!iso_date.is_empty() || has_seconds);
+    if may_be_range && !is_timestamp {
+        return Err(TIME_RANGE.to_owned());
+    }
+
+    let (day, weekday) = date.ok_or_else(|| cannot_parse(words))??;
+    let repeats_offset = |name| meanings(name).any(|meaning| Some(meaning) == offset);
+    let time = TimeArg::Civil { day, weekday, time, has_seconds, offset };
+    Ok((time, zone_name.filter(|name| !repeats_offset(name))))
 }
 
-/// A time of day as it was written, not yet validated.
-#[derive(Clone, Copy)]
-struct Clock {
-    hour: i8,
-    minute: i8,
-    second: Option<i8>,
+fn cannot_parse(words: &[&str]) -> String {
+    format!("cannot parse \"{}\"; {EXAMPLES}", words.join(" "))
 }
 
-impl<'a> Fields<'a> {
-    /// Parses a word into its field. Returns `None` if the word is invalid, or the field is already
-    /// set.
-    fn add(&mut self, word: &'a str) -> Option<()> {
-        let lower = word.to_ascii_lowercase();
-        let position = |names: &str| {
-            let abbreviation =
-                Some(lower.trim_end_matches('.')).filter(|prefix| prefix.len() >= 3)?;
-            i8::try_from(names.split(' ').position(|name| name.starts_with(abbreviation))?).ok()
-        };
-        if word.starts_with(|c: char| c.is_ascii_digit()) {
-            return if self.may_be_range(word) { None } else { self.add_numeric(word) };
-        }
-        if let Some(offset) = parse_offset(&lower) {
-            // Accept the same offset twice: Go prints `-0300 -03` for a zone without a name.
-            return (*self.offset.get_or_insert(offset) == offset).then_some(());
-        }
-        if let Some(month) = position(MONTHS) {
-            return set(&mut self.month, month + 1);
-        }
-        if let Some(weekday) = position(WEEKDAYS) {
-            return set(&mut self.weekday, Weekday::from_monday_zero_offset(weekday).ok()?);
-        }
-        match lower.trim_end_matches('.') {
-            "today" => set(&mut self.days_ago, 0),
-            "yesterday" => set(&mut self.days_ago, 1),
-            "am" | "a.m" => set(&mut self.is_pm, false),
-            "pm" | "p.m" => set(&mut self.is_pm, true),
-            "at" => Some(()),
-            _ if word.starts_with(|c: char| c.is_ascii_alphabetic()) => {
-                set(&mut self.zone_name, word)
-            }
-            _ => None,
-        }
-    }
-
-    fn add_numeric(&mut self, word: &'a str) -> Option<()> {
-        let end = word.find(|c: char| !c.is_ascii_digit() && !":.,".contains(c));
-        let (clock, suffix) = word.split_at(end.unwrap_or(word.len()));
-        if clock.contains(':') {
-            let parts: Option<Vec<_>> = strip_fraction(clock)?.split(':').map(number).collect();
-            let clock = match parts?[..] {
-                [hour, minute] => Clock { hour, minute, second: None },
-                [hour, minute, second] => Clock { hour, minute, second: Some(second) },
-                _ => return None,
-            };
-            if !suffix.is_empty() {
-                self.add(suffix)?;
-            }
-            return set(&mut self.clock, clock);
-        }
-        if let Some((date, time)) = word.split_once(['T', 't']) {
-            return self.add_numeric(date).and_then(|()| self.add_numeric(time));
-        }
-        let (year, month, day) = match word.split(['-', '/', '.']).collect::<Vec<_>>()[..] {
-            [year] if year.len() == 4 => return set(&mut self.year, number(year)?),
-            [day] | [day, ""] => return set(&mut self.day, number(day)?),
-            [year, month, day] if year.len() == 4 => (year, month, day),
-            _ if is_ambiguous_date(word) => return None,
-            [month, day, year] if year.len() == 4 && number::<i8>(day)? > 12 => (year, month, day),
-            [day, month, year] if year.len() == 4 => (year, month, day),
-            _ => return None,
-        };
-        set(&mut self.year, number(year)?)?;
-        set(&mut self.month, number(month)?)?;
-        set(&mut self.day, number(day)?)
-    }
-
-    /// Returns true for `03:00-04:00` or `09:00-10`, which can be a range or a time with an offset.
-    /// Programs print such an offset only after a full date, and then after a `T` or after seconds.
-    fn may_be_range(&self, word: &str) -> bool {
-        let Some((start, end)) = word.split_once('-') else { return false };
-        let count = |text: &str| {
-            text.split(':').try_fold(0, |count, part| number::<u8>(part).and(Some(count + 1)))
-        };
-        let is_start = count(start) == Some(2) || count(start) == Some(3) && self.year.is_none();
-        is_start && (count(end) == Some(2) || end.len() <= 2 && count(end) == Some(1))
-    }
-
-    /// Returns the error for a word that cannot be added. For `None`, it returns the error for
-    /// fields that form no time.
-    fn explain(&self, word: Option<&str>) -> String {
-        let has_clock = |word: &str| word.starts_with(char::is_numeric) && word.contains(':');
-        let is_range = |word: &str| match word.rsplit_once(['-', '–', '/']) {
-            Some((start, end)) if start.contains(':') && has_clock(end) => true,
-            _ => self.may_be_range(word) || has_clock(word) && self.clock.is_some(),
-        };
-        // Blame an unknown word first. In another language, it can be why a later word is invalid.
-        let is_unknown = |name: &&str| !name.contains('/') && meanings(name).next().is_none();
-        match (word, self.zone_name.filter(is_unknown).or(word)) {
-            (Some(word), _) if is_ambiguous_date(word) => AMBIGUOUS_DATE.to_owned(),
-            (Some(word), _) if is_range(word) => TIME_RANGE.to_owned(),
-            (_, Some(culprit)) => format!("cannot parse \"{culprit}\"; {EXAMPLES}"),
-            (_, None) => format!("cannot parse this; {EXAMPLES}"),
-        }
-    }
-
-    fn finish(&self) -> Option<TimeArg> {
-        let day = match (self.days_ago, self.year, self.month, self.day) {
-            // A weekday is accepted only beside a date, which it must match.
-            (_, _, None, _) if self.weekday.is_some() => return None,
-            (None, None, None, None) => Day::Latest,
-            (Some(days), None, None, None) => Day::DaysAgo(days),
-            (None, Some(year), Some(month), Some(day)) => {
-                Day::On(Date::new(year, month, day).ok()?)
-            }
-            (None, None, Some(month), Some(day)) => {
-                // Validate the day against a leap year, so that 29 February is accepted.
-                Date::new(2000, month, day).ok().map(|_| Day::OfYear(month, day))?
-            }
-            _ => return None,
-        };
-        let Clock { hour, minute, second } = self.clock?;
-        let hour = match self.is_pm {
-            Some(is_pm) => (1..=12).contains(&hour).then(|| hour % 12 + 12 * i8::from(is_pm))?,
-            None => hour,
-        };
-        let time = Time::new(hour, minute, second.unwrap_or_default(), 0).ok()?;
-        let Self { weekday, offset, .. } = *self;
-        Some(TimeArg::Civil { day, weekday, time, has_seconds: second.is_some(), offset })
-    }
+/// Splits a word into ISO 8601's date, the time of day, and a suffix such as an offset or `am`.
+fn split_clock(word: &str) -> (&str, &str, &str) {
+    let iso = word.split_once(['T', 't']).filter(|(date, _)| !date.contains(':'));
+    let (date, rest) = iso.unwrap_or(("", word));
+    let end = rest.find(|c: char| !c.is_ascii_digit() && !":.,".contains(c));
+    let (clock, suffix) = rest.split_at(end.unwrap_or(rest.len()));
+    (date, clock, suffix)
 }
 
-/// Sets a field. Returns `None` if the field already had a value.
-fn set<T>(field: &mut Option<T>, value: T) -> Option<()> {
-    field.is_none().then(|| *field = Some(value))
+/// Parses a time of day, with the `am` or `pm` among the words. Also returns if it has seconds.
+fn take_clock(clock: &str, words: &mut Vec<&str>) -> Result<(Time, bool), String> {
+    let plain = |word: &str| word.to_ascii_lowercase().replace('.', "");
+    let meridiem = words.extract_if(.., |word| ["am", "pm"].contains(&plain(word).as_str()));
+    let text = meridiem.fold(clock.replace(',', "."), |text, word| text + " " + &plain(word));
+
+    let parsed = CLOCKS.iter().find_map(|format| BrokenDownTime::parse(format, &text).ok());
+    let time = parsed.and_then(|parsed| Some((parsed.to_time().ok()?, parsed.second().is_some())));
+    time.ok_or_else(|| cannot_parse(&[&text]))
 }
 
-/// Returns true for a date such as `03/04/2026`, which is in March or in April.
-fn is_ambiguous_date(word: &str) -> bool {
-    let parts: Option<Vec<u16>> = word.split(['/', '-']).map(number).collect();
-    matches!(parts.as_deref(), Some([first @ 1..=12, second @ 1..=12, _]) if first != second)
+/// Removes the first offset, and its repetitions: Go prints `-0300 -03` for a zone without a name.
+fn take_offset(words: &mut Vec<&str>) -> Option<Offset> {
+    let offset_of = |word: &str| parse_offset(&word.to_ascii_lowercase());
+    let offset = words.iter().find_map(|word| offset_of(word))?;
+    words.retain(|word| offset_of(word) != Some(offset));
+    Some(offset)
+}
+
+/// Removes the last word that can be no part of a date, and so can only be the name of a zone.
+fn take_zone_name<'a>(words: &mut Vec<&'a str>) -> Option<&'a str> {
+    let is_zone = |word: &&str| {
+        let is_name = |format| BrokenDownTime::parse(format, word.trim_end_matches('.')).is_ok();
+        word.starts_with(|c: char| c.is_ascii_alphabetic())
+            && !["%a", "%A", "%b", "%B"].into_iter().any(is_name)
+            && parse_date(&[word]).is_none()
+    };
+    Some(words.remove(words.iter().rposition(is_zone)?))
+}
+
+/// Parses a date. Returns `None` if no format fits, and an error if two formats disagree.
+fn parse_date(words: &[&str]) -> Option<Result<(Day, Option<Weekday>), String>> {
+    let words: Vec<_> = words.iter().map(|word| word.trim_end_matches('.')).collect();
+    let text = words.join(" ").to_ascii_lowercase();
+    let relative = [("", Day::Latest), ("today", Day::DaysAgo(0)), ("yesterday", Day::DaysAgo(1))];
+    if let Some((_, day)) = relative.into_iter().find(|(name, _)| *name == text) {
+        return Some(Ok((day, None)));
+    }
+
+    let formats =
+        WEEKDAYS.iter().flat_map(|weekday| DATES.iter().map(move |date| [*weekday, date].concat()));
+    let mut readings = formats.filter_map(|format| {
+        let parsed = BrokenDownTime::parse(format, &text).ok()?;
+        let (month, day) = (parsed.month()?, parsed.day()?);
+        let day = match parsed.year() {
+            // Validate the day against a leap year, so that 29 February is accepted.
+            None => Date::new(2000, month, day).ok().map(|_| Day::OfYear(month, day))?,
+            Some(year @ 1000..) => Day::On(Date::new(year, month, day).ok()?),
+            Some(_) => return None,
+        };
+        Some((day, parsed.weekday()))
+    });
+    let first = readings.next()?;
+    Some(if readings.all(|other| other == first) {
+        Ok(first)
+    } else {
+        Err(AMBIGUOUS_DATE.to_owned())
+    })
 }
 
 /// Parses `z`, `utc`, `+01`, `-0500`, `+05:30` or `gmt+1`, in lower case.
@@ -669,15 +610,15 @@ mod tests {
     fn nothing_that_could_change_the_time_is_ignored() {
         for (text, cause) in [
             ("mar 23 dic 2025 19:30:00 UTC", "\"dic\" is unknown"),
-            ("mar 23 dic 2025 19:30:00 CET", "cannot parse \"dic\""),
-            ("23 dic 2025 19:30", "cannot parse \"dic\""),
+            ("mar 23 dic 2025 19:30:00 CET", "cannot parse \"mar 23 dic"),
+            ("23 dic 2025 19:30", "cannot parse \"23 dic"),
             ("7:30 evening +0100", "\"evening\" is unknown"),
             ("gestern 19:30Z", "\"gestern\" is unknown"),
             ("19:30 UTC PST", "does not match the time zone PST"),
             ("19:30 +0100 EST", "does not match the time zone EST"),
             ("19:30 +0300 IST", "\"IST\" is unknown or ambiguous"),
-            ("19:30 -19:35", "cannot parse \"-19:35\""),
-            ("19:30 +1935", "cannot parse \"+1935\""),
+            ("19:30 -19:35", "cannot parse \"19:30 -19:35\""),
+            ("19:30 +1935", "cannot parse \"19:30 +1935\""),
             ("2026-07-01 12:00 CET", "had CEST then, and not CET"),
             ("Dec 22 12:00 cest", "had CET then, and not cest"),
             ("Mon 2026-12-22 03:12", WRONG_WEEKDAY),
