@@ -114,8 +114,8 @@ impl<'a> Additions<'a> {
         text += &format!("\nservices:\n  {}:\n", yaml(service));
         if let Some([binary, flags @ ..]) = self.command.as_deref() {
             let words: Vec<_> =
-                self.launcher.iter().chain([binary]).map(|word| yaml_in_list(word)).collect();
-            text += &format!("    entrypoint: [{LAUNCHER}, {}]\n", words.join(", "));
+                self.launcher.iter().chain([binary]).map(|word| yaml(word)).collect();
+            text += &format!("    entrypoint: [{}, {}]\n", yaml(LAUNCHER), words.join(", "));
             text += if flags.is_empty() { "    command: []\n" } else { "    command:\n" };
             text.extend(flags.iter().map(|flag| format!("      - {}\n", yaml(flag))));
         }
@@ -196,25 +196,8 @@ fn is_inherited_volume(container: &AlertmanagerContainer, mount: &Mount) -> bool
         && mount.name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns a text as a YAML string that Compose does not interpolate.
+/// Returns a text as a quoted YAML string that Compose does not interpolate.
 fn yaml(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=".contains(c))
-        && !text.ends_with(':')
-        // YAML cannot mistake any of these forms for a number, a date or a boolean.
-        && (text.starts_with("--") && !text.starts_with("---")
-            || text.contains('/')
-            || text.len() > 5 && text.starts_with(char::is_alphabetic)
-            || text == "exec");
-    if is_plain { text.to_owned() } else { quoted(text) }
-}
-
-/// Like [`yaml`], for an item of a list in brackets. There, older parsers take any colon as the end
-/// of a key.
-fn yaml_in_list(text: &str) -> String {
-    if text.contains(':') { quoted(text) } else { yaml(text) }
-}
-
-fn quoted(text: &str) -> String {
     serde_json::Value::from(text.replace('$', "$$")).to_string()
 }
 
@@ -257,16 +240,16 @@ mod tests {
 
 services:
   "no":
-    entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]
+    entrypoint: ["/opt/hushwire/hushwire", "exec", "--wait=30", "--", "/bin/alertmanager"]
     command:
-      - --storage.path=/alertmanager
+      - "--storage.path=/alertmanager"
       - "--web.external-url=http://$$x/a b"
     stop_signal: SIGTERM
     stop_grace_period: 30s
     volumes:
-      - /opt/hushwire:/opt/hushwire:ro
-      - /var/lib/hushwire:/var/lib/hushwire:ro
-      - alertmanager-storage:/alertmanager  # keep this in a rollback
+      - "/opt/hushwire:/opt/hushwire:ro"
+      - "/var/lib/hushwire:/var/lib/hushwire:ro"
+      - "alertmanager-storage:/alertmanager"  # keep this in a rollback
 volumes:
   alertmanager-storage:  # keep this in a rollback
     # This name is this machine's own: elsewhere, it gives an empty volume.
