@@ -2,9 +2,7 @@
 //!
 //! It reads `/etc/passwd` and `/etc/group` itself, because an image may have no `getent` or `id`.
 
-use std::fs;
-
-use super::accounts;
+use super::accounts::{self, Account, parse_id, records};
 
 /// The user that a command runs as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,9 +17,8 @@ pub(crate) struct User {
 impl User {
     /// Looks up a user and an optional group, each a name or a number.
     pub(crate) fn resolve(spec: &str) -> Result<Self, String> {
-        let read = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-        let passwd = read("/etc/passwd");
-        let group_file = read("/etc/group");
+        let passwd = accounts::read(accounts::PASSWD);
+        let group_file = accounts::read("/etc/group");
         let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
 
         let mut found = Self::from_files(user, &passwd, &group_file)
@@ -43,14 +40,10 @@ impl User {
     }
 
     fn from_files(user: &str, passwd: &str, group_file: &str) -> Option<Self> {
-        let (name, uid, gid, home) =
-            records(passwd).find_map(|fields| match *fields.as_slice() {
-                [name, _, uid, gid, _, home, ..] if user == name || user == uid => {
-                    Some((name, parse_id(uid)?, parse_id(gid)?, home))
-                }
-                _ => None,
-            })?;
+        Some(Self::with_groups(accounts::find_in(passwd, user)?, group_file))
+    }
 
+    fn with_groups(Account { name, uid, gid, home }: Account, group_file: &str) -> Self {
         let memberships = records(group_file).filter_map(|fields| match *fields.as_slice() {
             [_, _, gid, members] if members.split(',').any(|member| member == name) => {
                 parse_id(gid)
@@ -58,12 +51,12 @@ impl User {
             _ => None,
         });
         let groups = [gid].into_iter().chain(memberships.filter(|group| *group != gid)).collect();
-        Some(Self { uid, gid, groups, home: home.to_owned() })
+        Self { uid, gid, groups, home }
     }
 
     /// Looks up a user that only NSS knows, such as one from LDAP.
     fn from_directory_service(user: &str) -> Option<Self> {
-        let found = Self::from_files(user, &accounts::passwd_entry(user)?, "")?;
+        let found = Self::with_groups(accounts::find_by_nss(user)?, "");
         Some(Self { groups: accounts::gids_of(user).unwrap_or(found.groups), ..found })
     }
 
@@ -82,21 +75,7 @@ fn find_gid(group: &str, group_file: &str) -> Option<u32> {
         [name, _, gid, ..] if name == group => parse_id(gid),
         _ => None,
     });
-    local.or_else(|| accounts::gid(group).filter(is_valid))
-}
-
-fn records(file: &str) -> impl Iterator<Item = Vec<&str>> {
-    file.lines().map(|line| line.split(':').collect())
-}
-
-fn parse_id(text: &str) -> Option<u32> {
-    text.parse().ok().filter(is_valid)
-}
-
-/// Returns true unless the id is `u32::MAX`. The kernel reads that as "leave the id unchanged", so
-/// the command would stay root.
-fn is_valid(id: &u32) -> bool {
-    *id != u32::MAX
+    local.or_else(|| accounts::gid(group))
 }
 
 #[cfg(test)]
