@@ -75,20 +75,6 @@ tests:
           - labels: ALERTS{alertname="HushwirePeerDown", alertstate="firing", severity="warning", job="hushwire", pair="m1 and m2"}
             value: 1
 
-  - name: a pair of earlier versions
-    interval: 15s
-    input_series:
-      - { series: 'hushwire_peer_up{instance="machine1", peer="machine2"}', values: "0x80" }
-      - { series: 'hushwire_peer_up{instance="machine2", peer="machine1"}', values: "0x80" }
-    promql_expr_test:
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 9m
-        exp_samples:
-          - labels: ALERTS{alertname="HushwirePeerDown", alertstate="firing", severity="warning", pair="machine1 and machine2"}
-            value: 1
-          - labels: ALERTS{alertname="HushwirePeerDown", alertstate="firing", severity="warning", pair="machine2 and machine1"}
-            value: 1
-
   - name: a machine that waits for its network
     interval: 15s
     input_series:
@@ -164,9 +150,9 @@ tests:
   - name: another file on one machine
     interval: 15s
     input_series:
-      - { series: 'hushwire_config_hash{job="hushwire", instance="machine1"}', values: "187763761252397x100" }
-      - { series: 'hushwire_config_hash{job="hushwire", instance="machine2"}', values: "187763761252397x20 187763761252396x80" }
-      - { series: 'hushwire_config_hash{job="office", instance="machine3"}', values: "1x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="machine1"}', values: "187763761252397x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="machine2"}', values: "187763761252397x20 187763761252396x80" }
+      - { series: 'hushwire_settings_hash{job="office", instance="machine3"}', values: "1x100" }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 19m }
       - expr: ALERTS{alertstate="firing"}
@@ -175,16 +161,13 @@ tests:
           - labels: ALERTS{alertname="HushwireConfigInconsistent", alertstate="firing", severity="warning", job="hushwire"}
             value: 1
 
-  - name: the same settings in another layout, and one text under two versions
+  - name: the same settings in another layout
     interval: 1m
     input_series:
       - { series: 'hushwire_config_hash{job="hushwire", namespace="layout", instance="machine1"}', values: "1x30" }
       - { series: 'hushwire_config_hash{job="hushwire", namespace="layout", instance="machine2"}', values: "2x30" }
       - { series: 'hushwire_settings_hash{job="hushwire", namespace="layout", instance="machine1"}', values: "7x30" }
       - { series: 'hushwire_settings_hash{job="hushwire", namespace="layout", instance="machine2"}', values: "7x30" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="upgrade", instance="machine1"}', values: "1x30" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="upgrade", instance="machine2"}', values: "1x30" }
-      - { series: 'hushwire_settings_hash{job="hushwire", namespace="upgrade", instance="machine1"}', values: "7x30" }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 25m }
 
@@ -437,11 +420,11 @@ tests:
   - name: two clusters in Kubernetes, each with its own file
     interval: 15s
     input_series:
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-0"}', values: "1x100" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-1"}', values: "1x100" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="a", hushwire_config="second", instance="west-0"}', values: "2x100" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-0"}', values: "3x100" }
-      - { series: 'hushwire_config_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-1"}', values: "4x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-0"}', values: "1x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="a", hushwire_config="hushwire", instance="west-1"}', values: "1x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="a", hushwire_config="second", instance="west-0"}', values: "2x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-0"}', values: "3x100" }
+      - { series: 'hushwire_settings_hash{job="hushwire", namespace="b", hushwire_config="hushwire", instance="west-1"}', values: "4x100" }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 16m
@@ -453,11 +436,11 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "1x30" }
-      - { series: 'hushwire_config_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "1x30" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "1x30" }
       - { series: 'hushwire_configured_members{job="hushwire", instance="10.99.0.1:9586", hushwire_config="production"}', values: "3x30" }
       - { series: 'alertmanager_cluster_members{job="alertmanager", instance="10.99.0.1:9093", hushwire_config="production"}', values: "3x30" }
       - { series: 'up{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "1x30" }
-      - { series: 'hushwire_config_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "2x30" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "2x30" }
       - { series: 'hushwire_configured_members{job="hushwire", instance="10.99.0.1:9586", hushwire_config="staging"}', values: "2x30" }
       - { series: 'alertmanager_cluster_members{job="alertmanager", instance="10.99.0.1:9093", hushwire_config="staging"}', values: "2x19 1x10" }
     promql_expr_test:
@@ -546,7 +529,9 @@ tests:
     interval: 1m
     input_series:
       - { series: 'hushwire_config_hash{job="hushwire", instance="m1:9586"}', values: "1x9 2x14 3x35" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="m1:9586"}', values: "1x9 2x14 3x35" }
       - { series: 'hushwire_config_hash{job="hushwire", instance="m2:9586"}', values: "1x21 2x14 3x23" }
+      - { series: 'hushwire_settings_hash{job="hushwire", instance="m2:9586"}', values: "1x21 2x14 3x23" }
       - { series: 'hushwire_config_last_reload_successful{job="hushwire", instance="m1:9586"}', values: "1x4 0x4 1x50" }
     promql_expr_test: *no_alert
 
