@@ -1,8 +1,3 @@
-{{/* `helm upgrade --reuse-values` has no defaults for values that are newer than the release, so all templates do without. */}}
-{{- define "hushwire.name" -}}
-{{- .Values.name | default "hushwire" }}
-{{- end }}
-
 {{- define "hushwire.labels" -}}
 {{- include "hushwire.ownLabels" . | fromYaml | merge dict (.Values.commonLabels | default dict) | toYaml }}
 {{- end }}
@@ -17,7 +12,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
 {{/* With another name, the default selector would match the pods of the release that has the default name. */}}
 {{- define "hushwire.selector" -}}
 {{- $selector := deepCopy .Values.podSelector }}
-{{- $name := include "hushwire.name" . }}
+{{- $name := .Values.name }}
 {{- if and (ne $name "hushwire") (eq (get $selector "hushwire") "member") }}
   {{- $_ := set $selector "hushwire" $name }}
 {{- end }}

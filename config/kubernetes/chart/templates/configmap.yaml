@@ -2,7 +2,7 @@
 {{- with (fromToml $config).Error }}
   {{- fail (printf "with extraConfig, hushwire.toml is not valid TOML: %s" .) }}
 {{- end }}
-{{- $name := include "hushwire.name" . }}
+{{- $name := .Values.name }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

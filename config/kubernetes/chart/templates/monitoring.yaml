@@ -1,4 +1,4 @@
-{{- $name := include "hushwire.name" . }}
+{{- $name := .Values.name }}
 {{- if .Values.podMonitor.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1

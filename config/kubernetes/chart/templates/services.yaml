@@ -5,7 +5,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "hushwire.name" $ }}-{{ .name }}
+  name: {{ $.Values.name }}-{{ .name }}
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "hushwire.labels" $ | nindent 4 }}

@@ -1,4 +1,4 @@
-{{- $name := include "hushwire.name" . }}
+{{- $name := .Values.name }}
 {{- $members := list }}
 {{- range include "hushwire.peers" . | fromJsonArray }}
   {{- if ne (toString .alertmanager) "false" }}
@@ -46,14 +46,14 @@ spec:
   enableServiceLinks: true
   containers:
     - name: test
-      image: {{ (.Values.test).image | default "busybox:1.37" | quote }}
+      image: {{ .Values.test.image | quote }}
       command: [sh, -c, {{ .Files.Get "files/test.sh" | quote }}]
       env:
         - {name: PORTS, value: {{ join " " $ports | quote }}}
         - {name: SERVICE, value: {{ $name }}-pods}
         - {name: REPLICAS, value: {{ include "hushwire.replicas" . | fromJsonArray | len | quote }}}
         - {name: MEMBERS, value: {{ join " " $members | quote }}}
-        - {name: ROUTE_PREFIX, value: {{ (.Values.test).routePrefix | default "" | trimSuffix "/" | quote }}}
+        - {name: ROUTE_PREFIX, value: {{ .Values.test.routePrefix | trimSuffix "/" | quote }}}
       resources:
         requests: {cpu: 10m, memory: 16Mi}
         limits: {memory: 64Mi}
