@@ -1,4 +1,4 @@
-//! The sidecar's Compose files and its guide's commands, on a machine without the package.
+//! The sidecar's Compose file and its guide's commands, on a machine without the package.
 
 use crate::operator::Operator;
 use crate::support::docker::{ALERTMANAGER, Docker};
@@ -8,10 +8,9 @@ use crate::support::seconds;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
-const HOST_NETWORK: &str = include_str!("../../config/pod/compose.yml");
 const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
 
-/// The command in the head of the file for the host network, which starts or upgrades everything.
+/// The command that starts a new project.
 const UP: &str = "docker compose up --detach";
 
 /// machine1 with a key and a configuration, with a Compose file.
@@ -71,75 +70,6 @@ impl<'lab> Host<'lab> {
         self.docker.alertmanager_image();
         self.docker.cli(&["tag", ALERTMANAGER, "prom/alertmanager"]);
     }
-
-    fn tables(&self) -> String {
-        self.docker.machine().run("nft", &["list", "tables"])
-    }
-
-    /// Deletes hushwire's firewall table, as a reboot does.
-    fn lose_table(&self) {
-        self.docker.machine().run("nft", &["delete", "table", "inet", "hushwire_hush0"]);
-    }
-}
-
-#[test]
-fn host_network_survives_any_order_of_starts() {
-    let lab = Lab::new(2);
-    let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
-    member.sees_joining("docker compose up", || host.up());
-    assert_has_timers(host.pid("alertmanager"));
-    host.operator.retry(&block("block:run-check").replace("alertmanager ", "hushwire /"));
-
-    member.sees_staying(&lab, "a restart of hushwire", || host.run("restart", "hushwire"));
-    member.sees_joining("a restart of Alertmanager", || host.run("restart", "alertmanager"));
-    member.sees_joining("a crash of Alertmanager", || {
-        let pid = host.pid("alertmanager").expect("it runs").to_string();
-        lab.machine(1).run("kill", &["-KILL", &pid])
-    });
-
-    host.operator.type_in("docker compose stop");
-    host.lose_table();
-    host.run("start", "alertmanager");
-    wait_until_alone(lab.machine(1));
-    member.sees_joining("a late start of hushwire", || host.run("start", "hushwire"));
-    assert_has_timers(host.pid("alertmanager"));
-
-    host.docker.stop();
-    host.lose_table();
-    member.sees_joining("a reboot", || host.docker.start_again());
-    assert_has_timers(host.pid("alertmanager"));
-}
-
-#[test]
-fn host_network_survives_upgrades_and_leaves_only_its_data() {
-    let lab = Lab::new(2);
-    let rules = || lab.machine(1).ip("rule") + &lab.machine(1).ip("-6 rule");
-    let rules_before = rules();
-    let (mut host, member) = Host::prepare(&lab, HOST_NETWORK);
-    member.sees_joining("docker compose up", || host.up());
-    add_silence(lab.machine(1));
-
-    let before = host.pid("hushwire");
-    host.pull_alertmanager();
-    member.sees_joining("an upgrade of Alertmanager", || host.up());
-    assert_eq!(host.pid("hushwire"), before);
-
-    let alertmanager = host.pid("alertmanager");
-    host.docker.hushwire_image("hushwire");
-    member.sees_staying(&lab, "an upgrade of hushwire", || host.up());
-    assert_ne!(host.pid("hushwire"), before);
-    assert_eq!(host.pid("alertmanager"), alertmanager);
-    assert_has_timers(alertmanager);
-
-    let removal = HOST_NETWORK.lines().find(|line| line.contains("firewall --remove"));
-    host.operator.type_in("docker compose stop");
-    host.operator.type_in(removal.expect("the file's head has it").trim_start_matches(['#', ' ']));
-    assert!(!host.tables().contains("hushwire"), "{}", host.tables());
-    assert_eq!(rules(), rules_before);
-    // Without a peer, the silence can come only from the volume.
-    drop(member);
-    host.up();
-    assert_has_silence(lab.machine(1));
 }
 
 #[test]
@@ -204,19 +134,17 @@ fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
 
 #[test]
 fn alertmanager_starts_without_a_key_and_joins_after_the_fix() {
-    for file in [HOST_NETWORK, ISOLATED] {
-        let lab = Lab::new(2);
-        let (mut host, member) = Host::prepare(&lab, file);
-        host.operator.type_in("mv /etc/hushwire/private.key .");
-        host.up();
-        wait_until_alone(lab.machine(1));
-        // A waiting sidecar must follow it into the new namespace.
-        host.run("restart", "alertmanager");
-        wait_until_alone(lab.machine(1));
-        member.sees_joining("the key is there", || {
-            host.operator.type_in("mv private.key /etc/hushwire/")
-        });
-    }
+    let lab = Lab::new(2);
+    let (mut host, member) = Host::prepare(&lab, ISOLATED);
+    host.operator.type_in("mv /etc/hushwire/private.key .");
+    host.up();
+    wait_until_alone(lab.machine(1));
+    // A waiting sidecar must follow it into the new namespace.
+    host.run("restart", "alertmanager");
+    wait_until_alone(lab.machine(1));
+    member.sees_joining("the key is there", || {
+        host.operator.type_in("mv private.key /etc/hushwire/")
+    });
 }
 
 #[test]

@@ -29,23 +29,14 @@ fn load(text: &str) -> Yaml<'_> {
 /// The operator cannot run in the test clusters, so its resource must equal the values that do.
 #[test]
 fn operator_resource_has_the_spec_of_the_stack_values() {
-    let values = load(include_str!("../../config/kubernetes/kube-prometheus-stack.yaml"));
+    let values = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
     let resource = load(include_str!("../../config/kubernetes/prometheus-operator.yaml"));
     let mut spec = resource["spec"].as_mapping().expect("a mapping").clone();
-    spec.retain(|key, _| key.as_str() != Some("replicas"));
+    spec.retain(|key, _| !matches!(key.as_str(), Some("replicas" | "clusterLabel")));
     // That field holds the guard, a template for Helm.
     let mut expected = values["alertmanager"]["alertmanagerSpec"].as_mapping().unwrap().clone();
     expected.retain(|key, _| key.as_str() != Some("additionalConfig"));
     assert_eq!(spec, expected);
-}
-
-/// A change of the label splits a running cluster, so each file must stay with or without it.
-#[test]
-fn stack_values_differ_only_in_the_cluster_label() {
-    let labelled = include_str!("../../config/kubernetes/kube-prometheus-stack.yaml");
-    let (before, after) = labelled.split_once("    clusterLabel: hushwire\n").expect("the label");
-    let unlabelled = [before, after].concat();
-    assert_eq!(load(&unlabelled), load(include_str!("../../config/kubernetes/stack-sidecar.yaml")));
 }
 
 /// Returns the launcher's `--wait` in the command of a container.
@@ -72,7 +63,7 @@ fn launcher_awaits_a_late_sidecar_within_the_liveness_probe() {
     let manifest = include_str!("../../config/pod/kubernetes/alertmanager.yaml");
     let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
 
-    // The first two tests cover the other files for the operator.
+    // The first test covers the resource of the operator.
     let (of_operator, of_chart) = (load("failureThreshold: 10"), load("{}"));
     for (container, default_probe) in [
         (&stack["alertmanager"]["alertmanagerSpec"]["containers"][0], Some(&of_operator)),
@@ -93,7 +84,7 @@ fn chart_and_examples_have_the_version_of_the_binary() {
     let chart = load(include_str!("../../config/kubernetes/chart/Chart.yaml"));
     assert_eq!([chart["version"].as_str(), chart["appVersion"].as_str()], [Some(version); 2]);
     for example in [
-        include_str!("../../config/kubernetes/kube-prometheus-stack.yaml"),
+        include_str!("../../config/kubernetes/stack-sidecar.yaml"),
         include_str!("../../config/kubernetes/alertmanager-chart.yaml"),
         include_str!("../../config/pod/kubernetes/alertmanager.yaml"),
     ] {
@@ -163,7 +154,6 @@ fn lists_spell_out_what_the_api_server_would_add() {
     let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
     for (file, list, field) in [
         ("kubernetes/alertmanager-chart.yaml", "ports", "protocol"),
-        ("kubernetes/kube-prometheus-stack.yaml", "ports", "protocol"),
         ("kubernetes/prometheus-operator.yaml", "ports", "protocol"),
         ("kubernetes/stack-sidecar.yaml", "ports", "protocol"),
         ("pod/kubernetes/alertmanager.yaml", "ports", "protocol"),

@@ -1,4 +1,4 @@
-# Steps for the sidecar of config/docs/run: its guide, its Quadlet pod, and the change to `hushwire run`.
+# Steps for the sidecar of config/docs/run: its guide, and the change to `hushwire run`.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
@@ -54,26 +54,6 @@ sidecar_new_cluster() {
   stays_retired
 }
 
-# compose.yml: both containers survive a reload, and the commands in its comment remove the sidecar for good.
-sidecar_host_network() {
-  with_two_machines
-  on_each with_shipped_file compose.yml
-  on_each build_hushwire_image
-  prepare_new_pod_machines
-  on_each type_in 'docker compose up --detach'
-  on_each counts_members 2
-
-  type_in 'docker kill --signal HUP $(docker ps --quiet)'
-  restart docker
-  sidecar_rejoins
-
-  type_in "$(sed -n 's/^# *docker /docker /p' config/pod/compose.yml)"
-  restart docker
-  [[ -z $(on docker ps --all --quiet --filter name=hushwire) ]] || fail "the sidecar stays: $(on docker ps --all)"
-  succeeds nft list tables
-  has_not_said hushwire
-}
-
 sidecar_to_run() {
   dpkg-deb --extract "$run/last.deb" "$work/old"
   with_sidecars "$work/old/usr/bin/hushwire"
@@ -84,28 +64,6 @@ sidecar_to_run() {
   on_each type_pod_block block:run-check
   on_each pod_is_healthy
   nothing_is_lost
-}
-
-podman_pod() {
-  engine=podman
-  with_two_machines
-  on_each with_shipped_file podman/alertmanager.container
-  on_each build_hushwire_image
-  prepare_new_pod_machines
-  on_each start_pod
-  on_each type_pod_block block:run-check
-  on_each counts_members 2
-  on_each sidecar_is_healthy
-  on_each tunnel_outlasts_slow_stop
-  pod_survives_restarts
-  add_silence earlier
-  pod_starts_while_sidecar_hangs
-
-  has_sidecar=false
-  on_each change_pod_to_run
-  on_each counts_members 2
-  on_each type_pod_block block:run-check
-  on_each gets_silence earlier
 }
 
 # The guide
@@ -177,17 +135,6 @@ change_to_run() {
   [[ $(on docker ps --all --quiet | wc -l) == 1 ]] || fail "the sidecar stays: $(on docker ps --all)"
 }
 
-start_pod() {
-  cp config/pod/podman/*.{pod,container} "$tree$QUADLETS"
-  type_in 'systemctl daemon-reload; systemctl start alertmanager-pod alertmanager hushwire'
-}
-
-change_pod_to_run() {
-  type_in "systemctl stop alertmanager hushwire alertmanager-pod; rm $QUADLETS/*.{pod,container}"
-  cp config/pod/run.container "$tree$QUADLETS/alertmanager.container"
-  type_pod_block block:run-up
-}
-
 # The checks
 
 # The files keep the image's check, at a longer interval.
@@ -204,37 +151,4 @@ sidecar_rejoins() {
 
 lists_machine1() {
   api /api/v2/status | grep --fixed-strings '"address":"10.99.0.1:9094"'
-}
-
-# Alertmanager needs longer to stop than podman allows by default, and than a sidecar lingers by itself.
-tunnel_outlasts_slow_stop() {
-  local pid
-  pid=$(pod_process)
-  type_in "kill -STOP $pid; systemctl stop --no-block alertmanager-pod; sleep 12; kill -CONT $pid; systemctl stop alertmanager-pod"
-  peer_has_seen_leave
-  succeeds systemctl start alertmanager-pod
-  on_each counts_members 2
-}
-
-pod_survives_restarts() {
-  local before
-  power_off
-  peer_has_seen_leave
-  boot
-  on_each counts_members 2
-  before=$(pod_process)
-  type_in 'systemctl restart hushwire; podman exec hushwire /hushwire wait --peers 1 --timeout 30'
-  [[ $(pod_process) == "$before" ]] || fail 'Alertmanager was restarted'
-  renewed pod_process on podman kill hushwire alertmanager-app >/dev/null || fail 'Alertmanager does not come back'
-  on_each counts_members 2
-}
-
-pod_starts_while_sidecar_hangs() {
-  printf '%s\n' 'ExecStartPre=sleep infinity' TimeoutStartSec=infinity >>"$tree$QUADLETS/hushwire.container"
-  type_in 'systemctl stop alertmanager-pod; systemctl daemon-reload; systemctl start --no-block alertmanager-pod'
-  until_true 60 api /-/ready || fail 'Alertmanager waits for the sidecar'
-}
-
-pod_process() {
-  on podman inspect --format '{{.State.Pid}}' alertmanager-app
 }
