@@ -21,7 +21,6 @@ pub(crate) const RUN_MIGRATION_PAGE: Page = Page("run/migration.md");
 pub(crate) const RUN_SETUPS_PAGE: Page = Page("run/setups.md");
 pub(crate) const SIDECAR_PAGE: Page = Page("run/sidecar.md");
 pub(crate) const TROUBLESHOOTING_PAGE: Page = Page("troubleshooting.md");
-pub(crate) const UPGRADING_PAGE: Page = Page("upgrading.md");
 
 /// A page of the manual.
 ///

@@ -443,10 +443,6 @@ causes! {
         message: "{detail}",
         fix: "`hushwire attach docker:NAME` prepares the host, and prints the lines that the container lacks",
     }
-    VolumesFrom = "volumes_from", Identified, "Container of an earlier guide" {
-        message: "{detail}",
-        fix: "create it again without --volumes-from, and mount its volumes by their names",
-    }
     Hung = "hung", Identified, "Gossip port" {
         message: "it responds neither on its API nor on its gossip port",
         fix: "first read its log: it may be out of file descriptors (\"too many open files\"). \

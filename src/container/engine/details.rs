@@ -69,8 +69,6 @@ pub(crate) struct HostConfig {
     #[serde(deserialize_with = "or_default")]
     mounts: Vec<RequestedMount>,
     #[serde(deserialize_with = "or_default")]
-    volumes_from: Vec<String>,
-    #[serde(deserialize_with = "or_default")]
     port_bindings: BTreeMap<String, serde_json::Value>,
 }
 
@@ -218,11 +216,6 @@ impl Details {
                 });
             mount.kind != "tmpfs" && !is_named
         })
-    }
-
-    /// Returns the containers that this container's `--volumes-from` names.
-    pub(crate) fn volumes_from(&self) -> impl Iterator<Item = &str> {
-        self.host_config.volumes_from.iter().filter_map(|source| source.split(':').next())
     }
 }
 

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 
 use crate::container::engine::Details;
-use crate::container::engine::volumes_from::BadReference;
 
 /// The default value stands for a machine without containers.
 #[derive(Default)]
@@ -20,10 +19,6 @@ pub(crate) struct Containers {
     /// The containers to compare with the Docker guide. `None` if this machine does not follow that
     /// guide, or Docker's answer is ambiguous.
     pub(crate) setup: Option<Setup>,
-    pub(crate) bad_references: Vec<VolumesFrom>,
-    /// The containers whose `--volumes-from` refers to themselves. Read from Docker's state files
-    /// if Docker does not answer.
-    pub(crate) stored_self_references: Vec<String>,
 }
 
 pub(crate) struct MissingDropIn {
@@ -80,15 +75,6 @@ pub(crate) struct Container {
     pub(crate) anonymous_volume: Option<String>,
     /// True if its stop timeout may expire before Alertmanager has saved its state.
     pub(crate) stops_too_fast: bool,
-}
-
-/// A container with a bad `--volumes-from`, which results from following the Docker guide of
-/// version 0.6 or 0.7.
-pub(crate) struct VolumesFrom {
-    pub(crate) name: String,
-    pub(crate) reference: BadReference,
-    /// The options that give a new container the same mounts.
-    pub(crate) replacement: Vec<String>,
 }
 
 impl Containers {

@@ -13,12 +13,11 @@ use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::observe::discover::Process;
 use crate::config::model::Config;
 use crate::config::{self, Netns};
-use crate::container::engine::volumes_from::{self, BadReference};
 use crate::container::engine::{Absent, Details, Docker};
 use crate::deployment::Deployment;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::containers::{
-    Container, Containers, MissingDropIn, Setup, UnusableSocket, VolumesFrom,
+    Container, Containers, MissingDropIn, Setup, UnusableSocket,
 };
 use crate::health::warning::{Kind, Warning};
 use crate::process::parent::netns_capabilities;
@@ -46,7 +45,6 @@ pub(super) fn inspect(facts: &Facts, is_member_missing: bool) -> Containers {
     }
 
     if let Err(error) = query_docker(facts, config, is_member_missing, &mut found) {
-        found.stored_self_references = volumes_from::stored_self_references();
 
         let shows_conflicts = facts.status().is_some() || found.missing_drop_in.is_none();
         let conflict = Warning::new(Kind::NoContainer, error.to_string());
@@ -94,19 +92,6 @@ fn query_docker(
 ) -> Result<(), Absent> {
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
     let all = container::find_all(&docker)?;
-
-    let mut bad_references = Vec::new();
-    for AlertmanagerContainer { details, .. } in &all {
-        if let Some(reference) = BadReference::of(details, &docker)? {
-            let replacement = volumes_from::replacement(details);
-            bad_references.push(VolumesFrom {
-                name: details.name().to_owned(),
-                reference,
-                replacement,
-            });
-        }
-    }
-    found.bad_references = bad_references;
 
     let has_driver = facts.status().is_some_and(|status| is_driver(&status.interface));
     if found.missing_drop_in.is_none() && !has_driver && config.interface.has_alertmanager {
