@@ -2,6 +2,8 @@
 # Step 2 of playbook.yml for a systemd service, after any task that installs or configures it.
 - name: Let other roles restart Alertmanager first
   ansible.builtin.meta: flush_handlers
+  # A handler would start a new member without the launcher.
+  when: _hushwire_report.member.state != 'none'
 
 - name: Run the service through the launcher
   ansible.builtin.command:
@@ -9,6 +11,9 @@
   register: _hushwire_attach
   changed_when: _hushwire_attach.rc == 0 and (_hushwire_attach.stdout | from_json).changed
   when: not ansible_check_mode
+
+- name: Let other roles start a new member, now that it is attached
+  ansible.builtin.meta: flush_handlers
 
 - name: Start the service, now and at boot
   ansible.builtin.systemd:
