@@ -268,14 +268,6 @@ pub(super) fn address_flag_in(line: &str) -> Option<&'static str> {
     line.split([' ', '=', '"', '\'']).find_map(address_flag)
 }
 
-/// Returns true if a text contains an address flag, even within a word. A longer flag such as
-/// `--cluster.peer-timeout` does not count.
-pub(super) fn mentions_address_flag(text: &str) -> bool {
-    let is_in_text =
-        |flag: &&str| text.split(flag).skip(1).any(|rest| !rest.starts_with(['-', 's']));
-    ADDRESS_FLAGS.iter().any(is_in_text)
-}
-
 /// Returns the address flag with this name.
 pub(super) fn address_flag(name: &str) -> Option<&'static str> {
     ADDRESS_FLAGS.into_iter().find(|flag| *flag == name)

@@ -4,12 +4,8 @@
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
 //! - [`port_holder`]: finds another program that holds the gossip port
 //! - [`uninstall`]: takes all Alertmanagers off the overlay
-//! - [`debian`]: the automatic drop-in for Debian's unit
-//! - [`edit`]: removes the overlay's flags from a file
 
 pub(crate) mod attach;
-pub(crate) mod debian;
-pub(crate) mod edit;
 pub(crate) mod port_holder;
 pub(crate) mod uninstall;
 pub(crate) mod verify;

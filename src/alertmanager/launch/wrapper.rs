@@ -157,16 +157,6 @@ impl Wrapper {
         self.may_set_flags
     }
 
-    /// Returns where the wrapper mentions a listen address, or asks hushwire for one. The file
-    /// `ignored` does not count.
-    pub(crate) fn source_of_listen_address(mut self, ignored: &str) -> Option<String> {
-        self.lines.retain(|line| !line.place.starts_with(ignored));
-
-        let calls_hushwire = |line: &&Line| line.has_token("alertmanager-flags".as_ref());
-        let line = self.line_with(LISTEN).or_else(|| self.lines.iter().find(calls_hushwire))?;
-        Some(line.place.clone())
-    }
-
     /// Returns why adding a flag to the wrapper's command could keep Alertmanager from starting.
     pub(crate) fn why_not_add_flags(&self) -> Option<String> {
         match self.place_of(LISTEN) {

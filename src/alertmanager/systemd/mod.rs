@@ -258,12 +258,7 @@ impl Service {
             command.iter().copied().filter(|word| word.starts_with('/')).filter(is_script);
         let included = command.iter().filter_map(|word| word.strip_prefix('@'));
 
-        let is_ours = |path: &&str| {
-            path.ends_with("/zz-hushwire.conf")
-                || ["/run/systemd/generator", "/run/hushwire", LAUNCH]
-                    .iter()
-                    .any(|prefix| path.starts_with(prefix))
-        };
+        let is_ours = |path: &&str| path.starts_with("/run/systemd/generator") || *path == LAUNCH;
         units
             .chain(self.environment_files())
             .chain(scripts)

@@ -38,10 +38,9 @@ pub(crate) enum Mode<'a> {
     },
     /// An empty listen address, which closes the gossip port.
     Alone,
-    /// The unit's own flags, or the flags from Debian's drop-in. If there are none, the gossip port
-    /// is closed.
+    /// The unit's own flags. If there are none, the gossip port is closed.
     ClosedByDefault,
-    /// The unit's own flags, without any from Debian's drop-in.
+    /// The unit's own flags.
     Unchanged,
 }
 

@@ -5,12 +5,10 @@
 //! error when it gets this flag.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::{Environment, Failure, load, read_or_last_known_good, remark};
-use crate::alertmanager::install::{debian, edit};
 use crate::alertmanager::membership::Membership;
 use crate::cli::ConfigFile;
 use crate::config::model::Config;
@@ -23,21 +21,19 @@ use crate::deployment::Deployment;
 /// `[gossip]`. For dual-stack machines, it uses the address family that all
 /// machines share.
 ///
-/// With these flags alone, Alertmanager exits while the overlay address is missing.
-/// So for a new setup, use `hushwire attach` or `hushwire exec`, which start it in
-/// any case, and also add the timers. Debian's Alertmanager gets these flags at
-/// each start if it is not attached and has no address flags of its own.
+/// This is a tool for templates. With these flags alone, Alertmanager exits while
+/// the overlay address is missing, unless you set the sysctl ip_nonlocal_bind.
+/// `hushwire attach` and `hushwire exec` start it in any case, and add the timers.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
     after_long_help = "\
-Examples:
+Example:
   hushwire alertmanager-flags
-  hushwire alertmanager-flags --remove-from /etc/default/prometheus-alertmanager
 
 Exit codes:
   0  done
-  1  this machine has no name for --peer-name, or the file cannot be changed
+  1  this machine has no name for --peer-name
   2  the configuration has errors"
 )]
 pub(crate) struct AlertmanagerFlagsArgs {
@@ -49,11 +45,6 @@ pub(crate) struct AlertmanagerFlagsArgs {
     /// Print each flag on a line of its own
     #[arg(long)]
     pub(crate) one_per_line: bool,
-    /// Remove the flags from this file instead of printing them
-    ///
-    /// Keeps all other flags, and a backup. A file with another cluster stays as it is.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["peer_name", "one_per_line"])]
-    pub(crate) remove_from: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) file: ConfigFile,
 }
@@ -73,10 +64,6 @@ pub(super) fn run(
         remark(text);
     }
 
-    if let Some(file) = &arguments.remove_from {
-        return remove_from(file, flags.first().map_or("", String::as_str), out);
-    }
-
     if arguments.peer_name {
         let Some(name) = &config.interface.machine else {
             return Err(Failure::failed(format_args!(
@@ -92,33 +79,15 @@ pub(super) fn run(
     Ok(writeln!(out, "{}", flags.join(separator))?)
 }
 
-/// Removes the overlay's flags from a file. `own_address_flag` has this machine's address.
-fn remove_from(file: &Path, own_address_flag: &str, out: &mut dyn Write) -> Result<(), Failure> {
-    let name = file.display();
-    let removed = edit::remove_flags(file, own_address_flag).map_err(|error| {
-        Failure::failed(format_args!("cannot change {name}: {error}\nThe file is unchanged. `hushwire attach UNIT` needs no edit."))
-    })?;
-    let Some((flags, backup)) = removed else {
-        return Ok(writeln!(out, "{name} has no flags of the overlay")?);
-    };
-
-    if !file.ends_with(debian::DEFAULTS.trim_start_matches('/')) {
-        remark(
-            "hushwire: without flags, Alertmanager opens its gossip port to everyone.\nBefore it restarts, run `hushwire attach UNIT` or `hushwire detach UNIT`.",
-        );
-    }
-    Ok(writeln!(out, "removed from {name}: {}\nbackup: {}", flags.join(" "), backup.display())?)
-}
-
 #[derive(Default)]
-pub(super) struct ClusterFlags {
-    pub(super) flags: Vec<String>,
+struct ClusterFlags {
+    flags: Vec<String>,
     /// Warnings for the operator, such as a peer that Alertmanager cannot reach.
     remarks: Vec<String>,
 }
 
 /// Returns the cluster flags for this machine's Alertmanager.
-pub(super) fn cluster_flags(config: &Config) -> ClusterFlags {
+fn cluster_flags(config: &Config) -> ClusterFlags {
     let Some(membership) = Membership::of(config) else { return ClusterFlags::default() };
     let own = membership.own.ip();
 
@@ -154,6 +123,8 @@ pub(super) fn cluster_flags(config: &Config) -> ClusterFlags {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::config::parser::parse_for_all;
     use crate::tunnel::{KEY_LEN, PublicKey};

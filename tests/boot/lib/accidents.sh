@@ -54,7 +54,10 @@ faults() {
   is_member
   succeeds systemctl stop hushwire
   succeeds "$@"
-  notifies 10.99.0.2:9094
+  notifies ''
+  succeeds systemctl start hushwire
+  until_true 60 has_listener 9094 || fail 'Alertmanager stays alone'
+  is_member
   power_off
   boot
   notifies 10.99.0.2:9094

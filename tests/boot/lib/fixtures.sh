@@ -27,9 +27,10 @@ enable_strict() {
   said 'strict for user prometheus, nobody'
 }
 
-# Debian's unit is a member through the package's drop-in.
+# Debian's unit is attached before its first start.
 with_debian_member() {
   with_strict_tunnel
+  succeeds hushwire attach "$DEBIAN"
   succeeds systemctl enable --now "$DEBIAN"
   is_member
 }
@@ -52,6 +53,7 @@ with_explicit_flags() {
   configure_both
   succeeds systemctl enable --now hushwire
   start_peer
+  succeeds sh -ec "$(guide_block block:nonlocal-bind)"
   echo "ARGS=\"$(on hushwire alertmanager-flags) --cluster.peer-timeout=1s\"" >"$tree$DEFAULTS"
   succeeds systemctl enable --now "$DEBIAN"
   is_whole_within 30
@@ -70,15 +72,12 @@ add_current_settings() {
   sed -i '/^allow = /a network = "10.99.0.0/24"' "$tree/etc/hushwire/hushwire.toml"
 }
 
-# The same, but Debian's unit gets its flags from the package.
-with_package_flags() {
+# The same, but Debian's unit is attached, and the host needs no sysctl.
+with_attached_settings() {
   with_current_settings
-  use_package_flags
-}
-
-use_package_flags() {
-  succeeds hushwire alertmanager-flags --remove-from "$DEFAULTS"
-  restart "$DEBIAN"
+  succeeds sh -ec 'rm /etc/sysctl.d/60-nonlocal-bind.conf; sysctl net.ipv4.ip_nonlocal_bind=0'
+  echo 'ARGS="--cluster.peer-timeout=1s"' >"$tree$DEFAULTS"
+  succeeds hushwire attach "$DEBIAN"
   is_whole_within 30
 }
 

@@ -27,8 +27,8 @@ wg_finds() {
 # Purges the package, which must leave nothing but what is meant to stay.
 purge() {
   on dpkg --purge hushwire >"$work/purge" 2>&1 || fail "dpkg: $(cat "$work/purge")"
-  # These keep Alertmanager's gossip port closed, or are backups of the operator's files.
-  on sh -c 'rm -r /etc/systemd/hushwire /etc/systemd/system-generators/hushwire /etc/default/*.hushwire-backup' ||
+  # These keep Alertmanager's gossip port closed.
+  on sh -c 'rm -r /etc/systemd/hushwire /etc/systemd/system-generators/hushwire' ||
     fail 'the files that must stay are gone'
   on systemctl daemon-reload
   local left

@@ -6,9 +6,9 @@ readonly BASICS='--config.file=/etc/prometheus/alertmanager.yml --storage.path=/
 readonly TIMERS='--cluster.peer-timeout=1s --cluster.settle-timeout=1s'
 
 debian_unit() {
-  with_debian_member
+  with_strict_tunnel
   echo "$OPERATOR_ARGS" >"$tree$DEFAULTS"
-  restart "$DEBIAN"
+  succeeds systemctl enable --now "$DEBIAN"
   listens ''
   refuses "$DEFAULTS, line 1, sets --cluster.listen-address" hushwire doctor
   said "hushwire attach $DEBIAN.service"
@@ -44,7 +44,7 @@ missing_binary() {
   listens ''
 }
 
-automatic_drop_in() {
+flagless_unit() {
   with_attached_debian_member
   echo 'ARGS=""' >"$tree$DEFAULTS"
   # A member without cluster flags gets Alertmanager's default back, and keeps it. No peer must learn of it.
@@ -61,21 +61,14 @@ automatic_drop_in() {
   [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the cleanup of the operations page leaves files'
   restart "$DEBIAN"
   listens '*:9094'
+  # A new installation leaves the unit as it is, and so does its removal.
   succeeds systemctl stop "$DEBIAN"
   reinstall
+  succeeds systemctl stop hushwire
   restart "$DEBIAN"
-  is_member
+  listens '*:9094'
   succeeds dpkg --remove hushwire
-  listens ''
-  restart "$DEBIAN"
-  listens ''
-  echo 'ARGS="--cluster.listen-address 127.0.0.1:9094"' >"$tree$DEFAULTS"
-  restart "$DEBIAN"
-  listens 127.0.0.1:9094
-  echo 'ARGS=""' >"$tree$DEFAULTS"
-  reinstall
-  restart "$DEBIAN"
-  is_member
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the removal has changed a unit that was not attached'
 }
 
 forget() {
@@ -126,71 +119,6 @@ END
   printf -- '--cluster.listen-address\n127.0.0.1:9094\n' >"$tree/etc/prometheus/flags"
   unit am@ <<<"ExecStart = -@/usr/local/bin/am am $BASICS @/etc/prometheus/flags --log.level=%i"$'\r'
   round_trip am@debug --log.level=debug
-}
-
-readonly START_SCRIPT=/usr/local/bin/start.sh OWN_ADDRESS=--cluster.listen-address=127.0.0.1:9094
-readonly EXEC_DEBIAN='exec /usr/bin/prometheus-alertmanager $ARGS'
-
-# Nothing is attached, so Debian's drop-in decides. $MORE and /etc/am.flags have a listen address.
-indirect_flags() {
-  with_strict_tunnel
-  echo "MORE=$OWN_ADDRESS" >"$tree/etc/default/more"
-  echo "$OWN_ADDRESS" >"$tree/etc/am.flags"
-  override_listens 127.0.0.1:9094 "/usr/bin/$DEBIAN \$ARGS \$MORE"
-  [[ $(on systemctl show --value --property NRestarts "$DEBIAN") == 0 ]] || fail 'the first start has failed'
-  override_listens 127.0.0.1:9094 "/bin/sh -c 'exec $DEBIAN \$\$ARGS \"\$\$MORE\"'"
-  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$(sed /^#/d /etc/am.flags)" 'ExecStartPre=/bin/echo checking'
-  succeeds journalctl --unit "$DEBIAN"
-  said 'keeps its own cluster flags: it has refused a repeated address flag'
-
-  # Without a restart, or without Alertmanager's error, only the search can tell.
-  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE" Restart=no
-  script_listens 127.0.0.1:9094 "echo starting; $EXEC_DEBIAN \$MORE 2>>/tmp/log"
-  script_listens 127.0.0.1:9094 "while :; do ${EXEC_DEBIAN#exec } \$MORE; sleep 1; done"
-  script_listens 10.99.0.2:9094 "$EXEC_DEBIAN" Restart=no
-
-  # These scripts succeed although Alertmanager fails.
-  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE 2>&1 | cat"
-  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE 2>&1 | cat >>/tmp/log"
-  script_listens 127.0.0.1:9094 "${EXEC_DEBIAN#exec } \$MORE >>/tmp/log 2>&1 &" Type=forking
-
-  mentioned_flag
-  on mv /usr/bin/hushwire /root/
-  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE"
-  script_listens 127.0.0.1:9094 "$EXEC_DEBIAN \$MORE" Restart=no
-  script_listens '' "$EXEC_DEBIAN"
-}
-
-# A script that only mentions the flag stays on the overlay, also after another failure.
-mentioned_flag() {
-  local mention='[ -z "$UNSET" ] || ARGS="$ARGS $MORE"' pid
-  script_listens 10.99.0.2:9094 "$mention; mkdir /tmp/once && ARGS=\"\$ARGS --config.file=/missing\"; $EXEC_DEBIAN"
-  is_member
-  [[ $(on systemctl show --value --property NRestarts "$DEBIAN") == 1 ]] || fail 'the first start has not failed'
-
-  script_listens 10.99.0.2:9094 "$mention; $EXEC_DEBIAN 2>>/tmp/log"
-  pid=$(main_pid "$DEBIAN")
-  kill_process "$pid"
-  until_true 20 on test ! -e "/proc/$pid" || fail 'Alertmanager survives'
-  listens 10.99.0.2:9094
-  succeeds systemctl stop "$DEBIAN"
-  refuses inactive systemctl is-active "$DEBIAN"
-}
-
-# script_listens ADDRESS CODE [SETTING]: restarts Debian's unit with a start script.
-script_listens() {
-  printf '#!/bin/sh\n%s\n' "$2" | install /dev/stdin "$tree$START_SCRIPT"
-  override_listens "$1" "$START_SCRIPT" "${3-}"
-}
-
-# override_listens ADDRESS COMMAND [SETTING]: restarts Debian's unit with this command.
-override_listens() {
-  succeeds systemctl stop "$DEBIAN"
-  printf '[Service]\nEnvironmentFile=/etc/default/more\nExecStart=\nExecStart=%s\n%s\n' "$2" "${3-}" |
-    install -D -m 644 /dev/stdin "$tree$UNITS/$DEBIAN.service.d/override.conf"
-  succeeds systemctl daemon-reload
-  restart "$DEBIAN"
-  listens "$1"
 }
 
 systemd_variables() {
@@ -277,6 +205,7 @@ failed_attach() {
   forget neighbour
 
   # Another Alertmanager has the gossip port.
+  succeeds hushwire attach "$DEBIAN"
   restart "$DEBIAN"
   listens 10.99.0.2:9094
   unit second <<<"ExecStart=/usr/local/bin/am $BASICS --web.listen-address=:9193 --cluster.listen-address=127.0.0.1:9194"
@@ -399,8 +328,6 @@ hard_coded_addresses() {
   suse_unit "$flags"
   unit stopped <<<"ExecStart=/usr/local/bin/alertmanager $BASICS $flags"
   unit direct <<<"ExecStart=/usr/bin/hushwire exec -- /usr/local/bin/alertmanager $BASICS"
-  unit edited <<<"ExecStart=/usr/local/bin/alertmanager $BASICS $flags"
-  succeeds hushwire alertmanager-flags --remove-from "$UNITS/edited.service"
   # Neither a machine's name nor its endpoint is an overlay address.
   sed -i 's/"there"/"192.0.2.2"/' "$tree/etc/hushwire/hushwire.toml"
   unit other <<<"ExecStart=/usr/local/bin/alertmanager $BASICS --cluster.listen-address=192.0.2.2:9094"
@@ -419,7 +346,7 @@ END
   listens ''
   forget suse
   local name
-  for name in stopped direct edited; do
+  for name in stopped direct; do
     restart "$name"
     listens ''
     forget "$name"

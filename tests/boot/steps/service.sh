@@ -4,7 +4,7 @@
 
 # Follows the network guide, then the advice of `hushwire doctor` once the rule for the overlay is gone.
 host_firewalls() {
-  with_package_flags
+  with_attached_settings
   # The guide's rules must override this one.
   succeeds ufw deny 9094
   # The rules come first, or doctor would rightly report the probes that ufw has dropped meanwhile.
@@ -132,7 +132,7 @@ boot_order() {
   succeeds cp --recursive --no-target-directory $examples/alertmanager.service.d "$UNITS/$DEBIAN.service.d"
   printf '%s\n' ExecStart=/bin/true '[Unit]' DefaultDependencies=no After=systemd-networkd-wait-online.service \
     'Before=network-online.target sysinit.target' | unit cloud-init
-  succeeds systemctl enable cloud-init systemd-networkd-wait-online nftables ufw docker hushwire-docker.socket hushwire@office
+  succeeds systemctl enable cloud-init systemd-networkd-wait-online nftables ufw docker hushwire@office
   has_no_cycle "Debian's nftables.service"
 
   printf '%s\n' ExecStart=/bin/true '[Unit]' {Wants,After}=network-online.target | unit nftables
@@ -233,7 +233,7 @@ second_overlay() {
 
 # Uses the example files of the package.
 own_namespace() {
-  with_package_flags
+  with_attached_settings
   start_office
   on sh -ec "cd /usr/share/doc/hushwire/examples
     cp alertmanager-netns.service $UNITS

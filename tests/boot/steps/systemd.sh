@@ -127,11 +127,15 @@ blocked_by_firewalld() {
   repairs_overlay 'systemctl start firewalld' 'firewall-cmd'
 }
 
-# Debian's drop-in would move machine1 at any restart.
+# A restart out of turn must not move machine1.
 flagless_first() {
   flagless=1
   with_live_services 2 flags_beside_flagless
   start_tunnels
+  use_machine 1
+  between_pages restart "$DEBIAN"
+  listens '*:9094'
+  on_each counts_members 2
   is_rolled_back 1
   move_members
   shows block:quick-start-attached

@@ -6,6 +6,8 @@ argument_specs:
       - Installs hushwire, makes a key on each machine, and writes the same configuration file on all machines.
       - Sets the facts C(hushwire_alertmanager_cluster), a value for C(alertmanager_cluster) of the role
         C(prometheus.prometheus.alertmanager), and C(hushwire_alertmanager_flags), the same as one line of flags.
+        Step 2 attaches the service. An Alertmanager that runs with these flags and without the launcher needs the setting
+        of "Bind an overlay address" in config/docs/network.md.
       - All machines of the group must be in the play, without C(serial) and C(--limit).
       - Fills the group C(hushwire_members), in the order in which step 2 must take the machines.
     options: &shared
