@@ -30,4 +30,4 @@ PATH=$TREE-prometheus/usr/bin:$PATH "${test[@]}" --test machines -- --ignored me
 "${test[@]}" --test machines leave::timed::
 dockerd --version
 "${test[@]}" --test machines cluster:: -- --test-threads=2 --show-output
-"${test[@]}" --test containers driver:: -- --test-threads=2 --show-output
+"${test[@]}" --test containers following::container_of_docker -- --test-threads=2 --show-output

@@ -8,7 +8,6 @@ use std::fmt;
 pub(crate) const README: &str = "/usr/share/doc/hushwire/README.md";
 
 pub(crate) const DOCKER_PAGE: Page = Page("docker/README.md");
-pub(crate) const DOCKER_DRIVER_PAGE: Page = Page("docker/driver.md");
 pub(crate) const DOCKER_MIGRATION_PAGE: Page = Page("docker/migration.md");
 pub(crate) const DOCKER_SETUPS_PAGE: Page = Page("docker/setups.md");
 pub(crate) const HAPROXY_PAGE: Page = Page("migration/haproxy.md");

@@ -28,9 +28,6 @@ _hushwire() {
             hushwire,detach)
                 cmd="hushwire__subcmd__detach"
                 ;;
-            hushwire,docker-plugin)
-                cmd="hushwire__subcmd__docker__subcmd__plugin"
-                ;;
             hushwire,doctor)
                 cmd="hushwire__subcmd__doctor"
                 ;;
@@ -88,9 +85,6 @@ _hushwire() {
             hushwire__subcmd__help,detach)
                 cmd="hushwire__subcmd__help__subcmd__detach"
                 ;;
-            hushwire__subcmd__help,docker-plugin)
-                cmd="hushwire__subcmd__help__subcmd__docker__subcmd__plugin"
-                ;;
             hushwire__subcmd__help,doctor)
                 cmd="hushwire__subcmd__help__subcmd__doctor"
                 ;;
@@ -143,7 +137,7 @@ _hushwire() {
 
     case "${cmd}" in
         hushwire)
-            opts="-f -h -V --foreground --help --version up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher run help"
+            opts="-f -h -V --foreground --help --version up firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher run help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -157,16 +151,12 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__alertmanager__subcmd__flags)
-            opts="-h --peer-name --one-per-line --remove-from --config --help"
+            opts="-h --peer-name --one-per-line --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
-                --remove-from)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
                 --config)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -229,28 +219,6 @@ _hushwire() {
                 return 0
             fi
             case "${prev}" in
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hushwire__subcmd__docker__subcmd__plugin)
-            opts="-h --config --log-level --help"
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
-                --config)
-                    COMPREPLY=($(compgen -f "${cur}"))
-                    return 0
-                    ;;
-                --log-level)
-                    COMPREPLY=($(compgen -W "silent error warn info debug trace" -- "${cur}"))
-                    return 0
-                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -373,7 +341,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help)
-            opts="up docker-plugin firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher run help"
+            opts="up firewall check reload status wait doctor init alertmanager-flags genkey pubkey genpsk exec attach detach init-site install-launcher run help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -429,20 +397,6 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__help__subcmd__detach)
-            opts=""
-            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
-                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-                return 0
-            fi
-            case "${prev}" in
-                *)
-                    COMPREPLY=()
-                    ;;
-            esac
-            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
-            return 0
-            ;;
-        hushwire__subcmd__help__subcmd__docker__subcmd__plugin)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

@@ -220,5 +220,5 @@ pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<
 
 /// Returns true if the interface is in another network namespace than hushwire.
 fn is_interface_in_other_netns(config: &Config) -> bool {
-    config.docker_plugin || config.interface.netns.is_some()
+    config.interface.netns.is_some()
 }

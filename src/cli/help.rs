@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Check and diagnose", &["doctor", "status", "wait"]),
     ("Run", &["run", "up", "reload", "firewall", "exec", "install-launcher"]),
     ("Keys", &["genkey", "pubkey", "genpsk"]),
-    ("Special setups", &["docker-plugin", "alertmanager-flags"]),
+    ("Special setups", &["alertmanager-flags"]),
 ];
 
 /// Returns clap's template for the help of the program.

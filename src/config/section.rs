@@ -16,7 +16,7 @@ const SECTIONS: [(&str, &[&str]); 6] = [
     ("[interface]", &["private_key_file", "listen_port", "mtu", "fwmark", "netns"]),
     ("[filter]", &["allow", "network", "strict"]),
     ("[gossip]", &["resend"]),
-    ("[docker]", &["plugin", "socket"]),
+    ("[docker]", &["socket"]),
     ("[metrics]", &["listen"]),
     ("[[peer]]", &["public_key", "endpoint", "allowed_ips", "alertmanager"]),
 ];

@@ -247,7 +247,7 @@ mod tests {
             ("name = \"hush0", "1:14", "a quote at both ends"),
             ("name = \"hush0\",", "1:15", "end the line after the value"),
             ("name = \"C:\\hush\"", "1:12", "in single quotes"),
-            ("plugin = True", "1:10", "in lowercase"),
+            ("strict = True", "1:10", "in lowercase"),
             ("// hush", "1:1", "begin a comment with #"),
             ("a = 1\n<<<<<<< HEAD\n", "2:1", "finish the merge"),
             ("[peer]\n[peer]", "2:2", "write [[peer]], with two brackets"),

@@ -1,14 +1,13 @@
 //! Finds the network namespace of the overlay interface, and runs checks in it.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use rustix::process::geteuid;
 
 use crate::config::Netns;
 use crate::config::model::Config;
 use crate::config::netns::DOCKER_SOCKET;
-use crate::container::driver::SANDBOXES;
 use crate::container::engine;
 use crate::health::status::Status;
 use crate::overlay;
@@ -51,9 +50,7 @@ impl OverlayNetns {
                 held.map(Namespace::from).or_else(named)
             }
             None if is_here() => return Self::Own,
-            // Without `netns`, an interface that is not in this namespace is in a container on a
-            // network of hushwire's driver.
-            None => find_sandbox(is_here),
+            None => None,
         };
         opened.map_or(Self::Unknown, Self::Other)
     }
@@ -83,18 +80,4 @@ impl OverlayNetns {
             "run this as root"
         }
     }
-}
-
-/// Returns the namespace of the Docker container in which `has_interface` returns true. This needs
-/// root.
-fn find_sandbox(has_interface: impl Fn() -> bool + Sync) -> Option<Namespace> {
-    for file in fs::read_dir(SANDBOXES).ok()?.flatten() {
-        // Skip a namespace that cannot be entered: its container may have just exited.
-        if let Ok(sandbox) = Namespace::open(&file.path())
-            && sandbox.inside(&has_interface).unwrap_or(false)
-        {
-            return Some(sandbox);
-        }
-    }
-    None
 }

@@ -100,13 +100,7 @@ fn help_groups_the_commands_from_the_setup_to_the_bare_device() {
     for option in ["--help", "-h"] {
         let output = hushwire(&[option]);
         let help = text(&output.stdout);
-        let order = [
-            "\nSet up:\n  init ",
-            "\n  doctor ",
-            "\n  docker-plugin ",
-            "\n  alertmanager-flags ",
-            "\n  [NAME]",
-        ];
+        let order = ["\nSet up:\n  init ", "\n  doctor ", "\n  alertmanager-flags ", "\n  [NAME]"];
         let places = order.map(|part| help.find(part).expect(part));
         assert!(places.is_sorted(), "{help}");
     }

@@ -18,7 +18,6 @@
 
 mod access;
 mod compose;
-mod driver;
 mod following;
 mod image;
 mod operator;
@@ -28,7 +27,6 @@ mod podman;
 #[expect(dead_code, reason = "other suites use the rest")]
 #[path = "../support/mod.rs"]
 mod support;
-mod waiting;
 
 use std::fs;
 use std::net::SocketAddr;

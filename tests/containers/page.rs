@@ -8,18 +8,18 @@ use crate::support::guides::block;
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, shared_file};
-use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
+use crate::{Member, assert_has_timers};
 
 const IMAGE: &str = "prom/alertmanager";
 const START: &str = "docker start alertmanager";
 
-/// Returns the command that creates a container with the launcher and these options of it.
-fn create(image: &str, launcher_options: &str) -> String {
+/// Returns the command that creates a container with the launcher.
+fn create(image: &str) -> String {
     format!(
         "docker create --name alertmanager --publish 9093:9093 --restart always \
          --stop-signal SIGTERM --stop-timeout 30 \
          --volume /opt/hushwire:/opt/hushwire:ro --volume /var/lib/hushwire:/var/lib/hushwire:ro \
-         --entrypoint /opt/hushwire/hushwire {image} exec {launcher_options} -- /bin/alertmanager \
+         --entrypoint /opt/hushwire/hushwire {image} exec --wait=30 -- /bin/alertmanager \
          --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager\n"
     )
 }
@@ -51,75 +51,6 @@ fn compose_file_leads_to_a_member_on_the_host_network() {
 }
 
 #[test]
-fn drop_in_makes_hushwire_the_driver_with_the_file_of_all_machines() {
-    let machine = Machine::new("machine1");
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let mut operator = Operator::with_service(&machine, &identities);
-    let has_driver = || machine.attempt("test", &["-S", "/run/docker/plugins/hushwire.sock"]);
-    assert!(!has_driver().status.success());
-    let _docker = docker(&machine);
-    operator.type_in(&block("block:driver-enable"));
-    assert!(has_driver().status.success());
-}
-
-#[test]
-fn page_leads_to_a_member_on_the_driver() {
-    let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let mut operator = Operator::with_service(lab.machine(1), &identities);
-    let docker = docker(lab.machine(1));
-    operator.type_in(&block("block:driver-enable"));
-    let commands = create(IMAGE, "") + &block("block:driver-network") + START;
-    member.sees_joining("docker start", || operator.type_in(&commands));
-    assert_has_timers(docker.pid("alertmanager"));
-    operator.retry("hushwire doctor");
-}
-
-#[test]
-fn compose_file_leads_to_a_member_on_the_driver_and_a_bridge() {
-    let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let mut operator = Operator::with_service(lab.machine(1), &identities);
-    let docker = docker(lab.machine(1));
-    operator.type_in(&block("block:driver-enable"));
-    // The file of version 0.6 needed this network, which is still there.
-    operator.type_in("docker network create -d hushwire --ipam-driver hushwire gossip");
-    let file = include_str!("../../config/docker/network-driver.yml");
-    operator.write("network-driver.yml", file);
-    member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
-    add_silence(lab.machine(1));
-    member.sees_joining("docker compose restart", || {
-        operator.type_in("docker compose -f network-driver.yml restart")
-    });
-    operator.type_in("docker compose -f network-driver.yml stop\ndocker system prune --force");
-    member.sees_joining("a prune", || operator.type_in(&commands_in(file)));
-    assert_has_silence(lab.machine(1));
-    let container = operator.type_in("docker ps --quiet");
-    assert_has_timers(docker.pid(container.trim()));
-}
-
-#[test]
-fn running_container_is_connected_to_the_driver() {
-    let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    let member = Member::start(&lab, &identities);
-    let mut operator = Operator::with_service(lab.machine(1), &identities);
-    let docker = docker(lab.machine(1));
-    operator.type_in(&block("block:driver-enable"));
-    operator.type_in(&(create(IMAGE, "") + START));
-    wait_until_alone(lab.machine(1));
-    let pid = docker.pid("alertmanager");
-    member.sees_joining("docker network connect", || {
-        operator.type_in(&block("block:driver-network"))
-    });
-    assert_eq!(docker.pid("alertmanager"), pid);
-    assert_has_timers(pid);
-    member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
-}
-
-#[test]
 fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let lab = Lab::new(2);
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
@@ -130,7 +61,7 @@ fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let trial =
         operator.type_in(&(block("block:docker-run-trial").trim_end().to_owned() + " 2>&1"));
     assert!(trial.contains(", version "), "{trial}");
-    let commands = create(IMAGE, "--wait=30") + START;
+    let commands = create(IMAGE) + START;
     member.sees_joining("docker start", || operator.type_in(&commands));
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
     assert_has_timers(docker.pid("alertmanager"));
@@ -149,7 +80,7 @@ fn page_leads_to_a_member_in_a_named_container_of_podman() {
     let file = shared_file(&block("block:podman-socket"), &identities);
     operator.write("/etc/hushwire/hushwire.toml", &file);
     operator.type_in(&block("block:docker-by-hand"));
-    let commands = create("docker.io/prom/alertmanager", "--wait=30") + START;
+    let commands = create("docker.io/prom/alertmanager") + START;
     let commands = commands.replace("docker ", &format!("{} ", podman.path("podman")));
     member.sees_joining("podman start", || operator.type_in(&commands));
     member.sees_joining("podman restart", || podman.run(&["restart", "alertmanager"]));

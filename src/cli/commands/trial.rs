@@ -96,9 +96,9 @@ fn privileged_port_problem(config: &Config) -> Option<String> {
 
 /// Returns a problem if the interface would not be in Alertmanager's network namespace.
 fn namespace_problem(config: &Config) -> Option<String> {
-    (config.docker_plugin || config.interface.netns.is_some()).then(|| {
+    config.interface.netns.is_some().then(|| {
         format!(
-            "the interface would be in another network namespace; delete netns and plugin from \
+            "the interface would be in another network namespace; delete netns from \
              the configuration, and the file {}",
             Netns::path_beside(&config.path).display()
         )

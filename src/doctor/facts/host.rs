@@ -12,8 +12,6 @@ pub(crate) struct Host {
     pub(crate) is_unprivileged: bool,
     pub(crate) platform: Platform,
     pub(crate) table: Table,
-    /// True if hushwire serves as Docker's network driver.
-    pub(crate) is_driver: bool,
 
     // Observed while hushwire is stopped.
     /// The container in which `hushwire run` runs with this host's configuration file.
@@ -37,8 +35,6 @@ pub(crate) struct Host {
     pub(crate) clock_step: Option<Duration>,
     /// The addresses of the interfaces that are not hushwire's.
     pub(crate) other_addresses: Vec<IpAddr>,
-    /// Why no container has the network driver's interface.
-    pub(crate) idle_driver: Option<IdleDriver>,
 }
 
 /// A container, as the `docker` or `podman` command identifies it.
@@ -72,22 +68,3 @@ pub(crate) enum PresharedKeys {
     /// The keys for these peers differ.
     Stale(Vec<String>),
 }
-
-/// Docker's state while no container is on a network of the driver.
-pub(crate) enum IdleDriver {
-    DockerStopped,
-    /// A container is on the network, and is not running.
-    Container {
-        name: String,
-        state: String,
-    },
-    EmptyNetwork(String),
-    /// The network [`DRIVER_NETWORK`] exists, but uses this other driver.
-    OtherDriver(String),
-    NoNetwork,
-    /// Docker has not answered, with this error.
-    Unknown(String),
-}
-
-/// The name that the Docker guide gives to the driver's network.
-pub(crate) const DRIVER_NETWORK: &str = "gossip";

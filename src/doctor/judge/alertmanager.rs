@@ -238,7 +238,7 @@ mod tests {
     fn absent_member_gets_the_fix_for_what_starts_it() {
         let in_container = Starter::Container;
         let id = ContainerId { engine: "docker", id: "1e5".into() };
-        let attach_target = Some("docker:am".into());
+        let attach_target = "docker:am".into();
         for (starter, fix) in [
             (Starter::Unknown, "run `hushwire attach UNIT`"),
             (Starter::Known("restart am.service".into()), "restart am.service"),

@@ -27,13 +27,11 @@ pub(crate) fn specific_fix(deployment: &Deployment, starter: &Starter) -> Option
 fn container_fix(start: &ContainerStart) -> String {
     match start {
         ContainerStart::Wrapped(advice) => advice.clone(),
-        ContainerStart::WithoutLauncher { attach_target } => {
-            let mut fix = format!("its container lacks the launcher: {}", redeploy());
-            if let Some(target) = attach_target {
-                fix += &format!(". `hushwire attach {}` prints the lines", shell::quote(target));
-            }
-            fix
-        }
+        ContainerStart::WithoutLauncher { attach_target } => format!(
+            "its container lacks the launcher: {}. `hushwire attach {}` prints the lines",
+            redeploy(),
+            shell::quote(attach_target)
+        ),
         ContainerStart::WithLauncher(ContainerId { engine, id }) => format!(
             "run `{engine} restart {id:.12}`, and the launcher gives it the present addresses"
         ),

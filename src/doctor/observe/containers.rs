@@ -5,7 +5,6 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::host::is_driver;
 use crate::alertmanager::container::{
     self, AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY,
 };
@@ -44,8 +43,7 @@ pub(super) fn inspect(facts: &Facts, is_member_missing: bool) -> Containers {
         return found;
     }
 
-    if let Err(error) = query_docker(facts, config, is_member_missing, &mut found) {
-
+    if let Err(error) = query_docker(config, is_member_missing, &mut found) {
         let shows_conflicts = facts.status().is_some() || found.missing_drop_in.is_none();
         let conflict = Warning::new(Kind::NoContainer, error.to_string());
         let is_reported = shows_conflicts && facts.conflicts.contains(&conflict);
@@ -85,7 +83,6 @@ fn unusable_socket(config: &Config) -> Option<UnusableSocket> {
 }
 
 fn query_docker(
-    facts: &Facts,
     config: &Config,
     is_member_missing: bool,
     found: &mut Containers,
@@ -93,8 +90,7 @@ fn query_docker(
     let docker = Docker::new(&config.docker_socket, DOCKER_TIMEOUT)?;
     let all = container::find_all(&docker)?;
 
-    let has_driver = facts.status().is_some_and(|status| is_driver(&status.interface));
-    if found.missing_drop_in.is_none() && !has_driver && config.interface.has_alertmanager {
+    if found.missing_drop_in.is_none() && config.interface.has_alertmanager {
         found.setup = setup(config, &all, &docker, is_member_missing);
     }
     Ok(())

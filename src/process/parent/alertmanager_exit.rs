@@ -47,7 +47,7 @@ impl ExitWatch {
         polled_at: Duration,
     ) -> Option<ToWorker> {
         let has_stopped = match reconciler.place() {
-            NetnsTarget::Nowhere | NetnsTarget::Absent(_) => true,
+            NetnsTarget::Absent(_) => true,
             NetnsTarget::Of(process, _) => process.has_ended() && sockets.is_none(),
             _ => false,
         };

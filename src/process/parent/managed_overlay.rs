@@ -1,5 +1,4 @@
-//! The overlay in service: its reconciler, the container that has the interface, and the state
-//! after the last pass.
+//! The overlay in service: its reconciler, and the state after the last pass.
 
 use std::collections::BTreeSet;
 use std::os::fd::AsFd;
@@ -8,10 +7,8 @@ use ipnet::IpNet;
 use tracing::{info, warn};
 
 use super::child::Child;
-use super::container;
 use super::overlay_status::OverlayStatus;
 use super::service::Service;
-use crate::container::driver::Endpoint;
 use crate::overlay::{self, NetnsTarget, Overlay, Reconciler, State, StrictRules};
 use crate::process::channel::ToWorker;
 use crate::process::debounce::Debounce;
@@ -23,8 +20,6 @@ use crate::sys::tun::Tun;
 pub(super) struct Declaration {
     pub(super) overlay: Overlay,
     pub(super) target: NetnsTarget,
-    /// The container that has the interface, if hushwire runs as Docker's network driver.
-    pub(super) container: Option<Endpoint>,
 }
 
 /// The result of one reconciliation.
@@ -39,7 +34,6 @@ pub(super) struct Pass {
 
 pub(super) struct ManagedOverlay {
     reconciler: Reconciler,
-    container: Option<Endpoint>,
     status: OverlayStatus,
     /// Delays the warning that the interface waits for its container. The delay restarts when the
     /// reason for waiting changes.
@@ -49,25 +43,13 @@ pub(super) struct ManagedOverlay {
 impl ManagedOverlay {
     /// Creates the overlay's state. `tun` is the interface that a previous hushwire has left, if
     /// any.
-    pub(super) fn new(
-        Declaration { overlay, target, container }: Declaration,
-        tun: Option<Tun>,
-    ) -> Self {
+    pub(super) fn new(Declaration { overlay, target }: Declaration, tun: Option<Tun>) -> Self {
         let reconciler = Reconciler::new(overlay, target, tun);
-        Self {
-            reconciler,
-            container,
-            status: OverlayStatus::default(),
-            wait_warning: Debounce::default(),
-        }
+        Self { reconciler, status: OverlayStatus::default(), wait_warning: Debounce::default() }
     }
 
     pub(super) fn reconciler(&self) -> &Reconciler {
         &self.reconciler
-    }
-
-    pub(super) fn container(&self) -> Option<&Endpoint> {
-        self.container.as_ref()
     }
 
     pub(super) fn status(&self) -> &OverlayStatus {
@@ -77,17 +59,7 @@ impl ManagedOverlay {
     /// Corrects the host where it differs from the declaration. If that creates a new TUN, sends it
     /// to the worker and the service manager.
     pub(super) fn reconcile(&mut self, service: &Service, worker: Option<&Child>) -> Pass {
-        let mut state = self.reconciler.apply();
-        if let State::Down(overlay::Error::Namespace { error, .. }) = &state
-            && self.container.is_some()
-            && matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL))
-        {
-            // The container exited while hushwire was not running, so Docker could not report the
-            // exit to the driver.
-            self.set_container(None);
-            state = self.reconciler.apply();
-        }
-
+        let state = self.reconciler.apply();
         if self.reconciler.has_new_tun() {
             self.share_tun(service, worker);
         }
@@ -125,11 +97,6 @@ impl ManagedOverlay {
         if has_come_up {
             let Overlay { interface, addresses, mtu, .. } = self.reconciler.overlay();
             info!(interface, address = %join(addresses), mtu, "overlay up");
-            if let Some(container) = &self.container
-                && let Err(error) = container::remember(container)
-            {
-                warn!(%error, "cannot remember the container: restart it after hushwire restarts");
-            }
         } else if *detail != before.detail {
             match state {
                 State::Down(_) => warn!("{detail}"),
@@ -155,7 +122,7 @@ impl ManagedOverlay {
     /// current overlay can.
     pub(super) fn change(
         &mut self,
-        Declaration { overlay: wanted, target, container }: Declaration,
+        Declaration { overlay: wanted, target }: Declaration,
         is_reload: bool,
         commit: impl FnOnce() -> Result<(), Error>,
     ) -> Result<Option<Reconciler>, Error> {
@@ -192,27 +159,7 @@ impl ManagedOverlay {
             Some(std::mem::replace(&mut self.reconciler, next))
         };
 
-        self.container = container;
         Ok(replaced)
-    }
-
-    /// Assigns the interface to a container that Docker is starting. `None` removes the interface.
-    pub(super) fn set_container(&mut self, container: Option<Endpoint>) {
-        self.reconciler.set_place(match &container {
-            Some(container) => NetnsTarget::Docker {
-                sandbox: container::namespace(container),
-                routes: {
-                    let all = self.reconciler.overlay().routes.iter().copied();
-                    all.filter(|route| container.has_ipv6 || route.addr().is_ipv4()).collect()
-                },
-            },
-            None => NetnsTarget::Nowhere,
-        });
-
-        self.container = container;
-        if self.container.is_none() {
-            container::forget();
-        }
     }
 
     pub(super) fn set_target(&mut self, target: NetnsTarget) {

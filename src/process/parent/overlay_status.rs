@@ -10,8 +10,6 @@ use crate::overlay::{NetnsTarget, Reconciler, State};
 
 /// Poll interval after an error.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Poll interval while Docker moves the interface into a container and configures it.
-const DOCKER_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of the overlay after the last reconciliation.
 #[derive(Debug, Default)]
@@ -33,14 +31,6 @@ impl OverlayStatus {
     pub(super) fn of(state: &State, reconciler: &Reconciler) -> Self {
         let (detail, poll_interval, may_report_ready) = match state {
             State::Up => (String::new(), CHECK_INTERVAL, true),
-            State::WithDocker => {
-                ("detached: its container is being started".to_owned(), DOCKER_INTERVAL, true)
-            }
-            State::NoContainer => (
-                "detached: no container is on a network of hushwire".to_owned(),
-                CHECK_INTERVAL,
-                true,
-            ),
             State::Waiting(None) => (
                 "detached: Docker or podman has not answered yet".to_owned(),
                 CHECK_INTERVAL,

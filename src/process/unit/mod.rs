@@ -80,22 +80,15 @@ impl Unit {
         Some(Self { name, settings })
     }
 
-    /// Returns true if the service is running now, but would not start at the next boot, not even
-    /// through hushwire-docker.socket.
+    /// Returns true if the service is running now, but would not start at the next boot.
     pub(crate) fn is_disabled(&self) -> bool {
         self.active_state() == "active" && self.stays_down_at_boot()
     }
 
-    /// Returns true if neither the unit nor the socket that can start it is enabled.
+    /// Returns true if the unit is not enabled for the next boot.
     pub(crate) fn stays_down_at_boot(&self) -> bool {
-        let state = |unit: &str, property| {
-            systemctl(&["show", "--value", "--property", property, "--", unit]).unwrap_or_default()
-        };
-        let is_disabled =
-            |unit| ["disabled", "enabled-runtime"].contains(&state(unit, "UnitFileState").trim());
-
-        is_disabled(&self.name)
-            && (self.name != "hushwire" || is_disabled("hushwire-docker.socket"))
+        let show = ["show", "--value", "--property", "UnitFileState", "--", &self.name];
+        ["disabled", "enabled-runtime"].contains(&systemctl(&show).unwrap_or_default().trim())
     }
 
     /// Returns the unit's `ActiveState`, such as `activating`; empty if systemd does not run.
@@ -112,11 +105,6 @@ impl Unit {
                 || self.settings.value("User") == Some("hushwire"),
             credentials: self.credentials(),
         }
-    }
-
-    /// Returns true if the service runs as Docker's network driver.
-    pub(crate) fn is_driver(&self) -> bool {
-        self.settings.words("ExecStart").iter().any(|word| word == "docker-plugin")
     }
 
     /// Returns true if the service has the privileges of the drop-in `container.conf`.
@@ -256,18 +244,5 @@ mod tests {
             let unit = Unit { name: "hushwire".into(), settings: Settings::parse(&text) };
             assert_eq!(unit.credentials(), [("private.key".into(), source.into())], "{line}");
         }
-    }
-
-    #[test]
-    fn docker_drop_in_replaces_the_copy_of_the_private_key() {
-        let (name, source) = ("cluster.psk", "/etc/hushwire/cluster.psk");
-        let text = [
-            include_str!("../../../config/systemd/hushwire.service"),
-            include_str!("../../../config/systemd/hushwire.service.d/docker-plugin.conf"),
-            &format!("LoadCredential={name}:{source}\n"),
-        ];
-        let unit = Unit { name: "hushwire".into(), settings: Settings::parse(&text.concat()) };
-        assert_eq!(unit.credentials(), [(name.into(), source.into())]);
-        assert!(!unit.user().is_dynamic);
     }
 }

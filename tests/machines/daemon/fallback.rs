@@ -88,16 +88,15 @@ fn file_that_needs_a_missing_capability_leaves_the_overlay_unchanged() {
     let before = ["setpriv", "--bounding-set=-sys_admin"];
     tunnel.restart_through(&before);
     tunnel.wait_until_attached();
-    for head in ["[docker]\nplugin = true", "[interface]\nnetns = \"/run/netns/am\""] {
-        tunnel.write_config(&shared_file(head, &identities));
-        let check = tunnel.hushwire("check", &[]);
-        let said = String::from_utf8_lossy(&check.stderr);
-        assert!(check.status.success() && said.contains("CAP_SYS_ADMIN"), "{head}: {said}");
-        assert!(!tunnel.hushwire("reload", &[]).status.success(), "{head}");
-        tunnel.restart_through(&before);
-        tunnel.wait_until_attached();
-        assert!(tunnel.status().configuration.unwrap().problem.is_some(), "{head}");
-    }
+    let head = "[interface]\nnetns = \"/run/netns/am\"";
+    tunnel.write_config(&shared_file(head, &identities));
+    let check = tunnel.hushwire("check", &[]);
+    let said = String::from_utf8_lossy(&check.stderr);
+    assert!(check.status.success() && said.contains("CAP_SYS_ADMIN"), "{said}");
+    assert!(!tunnel.hushwire("reload", &[]).status.success());
+    tunnel.restart_through(&before);
+    tunnel.wait_until_attached();
+    assert!(tunnel.status().configuration.unwrap().problem.is_some());
 }
 
 #[test]

@@ -126,11 +126,6 @@ fn start_that_cannot_succeed_says_what_to_do() {
         assert_refused(&output, expected);
     }
 
-    // The file of all machines can have this line, and machines without Docker cannot serve it.
-    std::fs::write(&config, shared_file("[docker]\nplugin = true", &identities)).unwrap();
-    let output = machine.attempt("setpriv", &[&["--bounding-set=-sys_admin"], &up[..]].concat());
-    assert_refused(&output, "remove that line, and on machines with Docker use");
-
     machine.run("mount", &["-t", "tmpfs", "nothing", "/dev/net"]);
     std::fs::write(&config, shared_file("", &identities)).unwrap();
     assert_refused(&machine.attempt(HUSHWIRE, &up[1..]), "cannot open /dev/net/tun: ");

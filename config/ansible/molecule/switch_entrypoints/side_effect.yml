@@ -36,16 +36,6 @@
       changed_when: true
       when: inventory_hostname == 'machine2.example.org'
 
-    - name: Enable the network driver, as the role of version 0.6 does
-      ansible.builtin.shell: |
-        set -e
-        install -D -m 644 -t /etc/systemd/system/hushwire.service.d \
-          /usr/share/doc/hushwire/examples/hushwire.service.d/docker-plugin.conf
-        systemctl enable hushwire-docker.socket
-        systemctl restart hushwire
-      changed_when: true
-      when: inventory_hostname == 'machine3.example.org'
-
     - name: Wait until the cluster has forgotten the killed members
       ansible.builtin.uri:
         url: "{{ api }}/status"

@@ -2,8 +2,6 @@
 - name: Test the switch
   hosts: alertmanager
   gather_facts: false
-  vars:
-    has_driver: "{{ inventory_hostname == 'machine3.example.org' }}"
   tasks:
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
@@ -13,18 +11,18 @@
         name: pager
       register: inspect
 
-    - name: The entrypoint has stayed, and so has the driver
+    - name: The entrypoint has stayed
       ansible.builtin.assert:
         that:
           - inspect.container.Config.Entrypoint == hushwire_entrypoint | default(entrypoint)
           - inspect.container.Config.Cmd == new_command
-          - inspect.container.NetworkSettings.Networks | sort == (['bridge', 'gossip'] if has_driver else ['bridge'])
+          - inspect.container.NetworkSettings.Networks | sort == ['bridge']
 
-    - name: The other machines follow the container by name
+    - name: Each machine follows the container by name
       ansible.builtin.command: cat /etc/hushwire/hushwire.netns
       register: netns
       changed_when: false
-      failed_when: netns.stdout != ('' if has_driver else 'docker:pager')
+      failed_when: netns.stdout != 'docker:pager'
 
     - name: Move the first container to the host network
       community.docker.docker_container:

@@ -26,9 +26,9 @@ alertmanager:
       hushwire_entrypoint: [/conf/start-on-overlay.sh]
       command: [--log.level=info]
       new_command: "{{ command }}"
-    # A script that runs its arguments, on a machine with the network driver.
+    # A script that runs its arguments.
     machine3.example.org:
       hushwire_address: 10.99.0.3
       entrypoint: [/conf/run.sh]
       command: "{{ alertmanager.split() }}"
-      new_command: "{{ ['/opt/hushwire/hushwire', 'exec', '--'] + command }}"
+      new_command: "{{ ['/opt/hushwire/hushwire', 'exec', '--wait=30', '--'] + command }}"

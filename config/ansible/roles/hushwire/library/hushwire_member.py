@@ -45,7 +45,6 @@ EXAMPLES = Path("/usr/share/doc/hushwire/examples/hushwire.service.d")
 LAUNCHER = Path("/opt/hushwire/hushwire")
 # Alertmanager's binary, in any directory, and perhaps with a version or a platform in its name.
 BINARY = r"(?!-)[\w./-]*alertmanager(?:[-_.](?:v?\d|linux|bin)[\w.-]*)?"
-NETWORK = "gossip"
 LISTEN = "--cluster.listen-address"
 TLS = "--cluster.tls-config"
 TLS_IN_TEXT = TLS + r"""[= ](\\?['"]\S+?['"]|[^\s'"]*)"""
@@ -366,7 +365,6 @@ class Container(Member):
         self.is_migrating = bool(flag(line.split(), "--migrate", ""))
         has_own_entrypoint = bool(self.own_entrypoint) and self.own_entrypoint == self.old["Config"]["Entrypoint"]
         self.has_launcher = process.is_launched or has_own_entrypoint or bool(re.search(r"hushwire\s+exec\s", line))
-        self.has_driver = (DROP_INS / "docker-plugin.conf").exists() or is_configured(r"plugin\s*=\s*true")
 
     def inspect(self) -> dict[str, Any]:
         return dict(json.loads(self.run("docker", "container", "inspect", self.name))[0])
@@ -399,31 +397,19 @@ class Container(Member):
             self.run("docker", "cp", f"{directory}/{path.name}", f"{self.name}:{path.parent}")
 
     def needs_interface(self) -> bool:
-        return self.needs_netns() or self.needs_driver() or self.has_stale_netns()
+        return self.needs_netns() or self.has_stale_netns()
 
     def needs_netns(self) -> bool:
-        return not self.has_driver and self.lacks_overlay() and not is_configured(r"netns\s*=")
-
-    def needs_driver(self) -> bool:
-        """Returns true if the machine uses the network driver, and the container has lost its network."""
-        return self.has_driver and self.lacks_overlay()
-
-    def needs_copy(self) -> bool:
-        return not self.has_launcher or self.needs_driver()
+        return self.lacks_overlay() and not is_configured(r"netns\s*=")
 
     def lacks_overlay(self) -> bool:
-        if self.is_on_host_network or self.state(self.process()) == "overlay":
-            return False
-        return not self.driver_networks() & set(self.old["NetworkSettings"]["Networks"])
-
-    def driver_networks(self) -> set[str]:
-        return set(self.run("docker", "network", "ls", "--filter=driver=hushwire", "--format={{.Name}}").split())
+        return not self.is_on_host_network and self.state(self.process()) != "overlay"
 
     def obstacle(self) -> str:
         """Returns why a copy of the container would lose something, if it needs one."""
         if self.has_launcher and self.is_migrating:
             return f"{self.name} runs with --migrate, so finish that migration first."
-        if not self.needs_copy():
+        if self.has_launcher:
             return ""
         host = self.old["HostConfig"]
         storage = self.unmounted("--storage.path", "data")
@@ -432,7 +418,7 @@ class Container(Member):
             return f"Docker would delete {self.name} when it stops, because it runs with --rm."
         if host["NetworkMode"].startswith(("container:", "none")):
             return f"{self.name} has no network of its own, so it needs hushwire as a sidecar."
-        if not self.has_launcher and self.new_command() == self.old_command():
+        if self.new_command() == self.old_command():
             return (
                 f"{self.name} starts with {self.old['Path']}, which hides Alertmanager from the launcher. "
                 "Try playbook.yml instead. If that refuses these members too: "
@@ -470,7 +456,7 @@ class Container(Member):
         if self.has_launcher or self.own_entrypoint:
             return {"Entrypoint": self.own_entrypoint or parts["Entrypoint"], "Cmd": parts["Cmd"] + flags}
         # At boot, Docker tells hushwire about the container only after it has started all others.
-        wait = [] if is_trial or self.is_on_host_network or self.has_driver else ["--wait=30"]
+        wait = [] if is_trial or self.is_on_host_network else ["--wait=30"]
         # The command comes first: in `su-exec alertmanager`, an entrypoint ends with a user.
         for key in ("Cmd", "Entrypoint"):
             words = around_binary(parts[key], [str(LAUNCHER), "exec", *wait, "--"], flags)
@@ -482,7 +468,7 @@ class Container(Member):
         """Fails if the container would not come up on the overlay. Returns true if it has installed the launcher."""
         if self.needs_netns() and re.search(r" 0\.[0-6]\.", self.run("hushwire", "--version")):
             raise Failure(f"{self.name} needs hushwire 0.7 or later. No Alertmanager was changed.")
-        is_changed = (LAUNCHER.exists() or self.needs_copy() or not self.process().pid) and self.install_launcher()
+        is_changed = (LAUNCHER.exists() or not self.has_launcher or not self.process().pid) and self.install_launcher()
         if not self.has_launcher:
             self.try_command()
         return is_changed
@@ -493,8 +479,7 @@ class Container(Member):
         config = {**self.copy_config(), **self.new_command(is_trial=True), "Labels": {}, "MacAddress": ""}
         config["HostConfig"].update(PortBindings={}, PublishAllPorts=False, RestartPolicy={"Name": "no"})
         networks = self.old["NetworkSettings"]["Networks"]
-        driven = self.driver_networks()
-        trial = self.create("trial", config, {name: {} for name in networks if name not in driven})
+        trial = self.create("trial", config, {name: {} for name in networks})
         # After SIGKILL, an Alertmanager that never got the flag writes nothing either.
         start = ["timeout", "--signal=KILL", str(TRIAL_TIMEOUT), "docker", "start", "--attach", trial]
         status, output, errors = self.module.run_command(start)
@@ -527,7 +512,7 @@ class Container(Member):
     def attach(self) -> None:
         if self.needs_netns():
             self.set_netns()
-        if self.needs_copy():
+        if not self.has_launcher:
             self.replace()
         elif not self.is_current(self.process()):
             try:
@@ -558,8 +543,8 @@ class Container(Member):
         """Replaces the container with a copy that has the launcher. If that does not come up, the old one returns."""
         old = self.old["Id"]
         self.install_launcher()
-        config, networks = self.copy_config(), self.copy_networks()
-        new = self.create("new", config, networks)
+        config = self.copy_config()
+        new = self.create("new", config, self.copy_networks())
         try:
             self.stop()
             self.run("docker", "rename", old, f"{self.name}-hushwire-old")
@@ -574,9 +559,9 @@ class Container(Member):
                 self.run("docker", "start", old)
             raise Failure(f"{failure}\n{log}The old container is back.") from None
         self.run("docker", "rm", old)
-        self.changes = self.differences(config, networks)
+        self.changes = self.differences(config)
 
-    def differences(self, config: dict[str, Any], networks: dict[str, Any]) -> dict[str, Any]:
+    def differences(self, config: dict[str, Any]) -> dict[str, Any]:
         """Returns what the copy has changed, with the option names of docker_container."""
         old, new = self.old["HostConfig"], config["HostConfig"]
         changes = {
@@ -586,7 +571,6 @@ class Container(Member):
             "set stop_signal": config["StopSignal"],
             "set stop_timeout": config["StopTimeout"],
             "add to volumes": [bind for bind in new["Binds"] if bind not in (old["Binds"] or [])],
-            "add to networks": [name for name in networks if name not in self.old["NetworkSettings"]["Networks"]],
             "remove from ports": [port for port in old["PortBindings"] or {} if port not in new["PortBindings"]],
         }
         return {key: value for key, value in changes.items() if value}
@@ -611,11 +595,6 @@ class Container(Member):
         for network, endpoint in self.old["NetworkSettings"]["Networks"].items():
             networks[network] = {key: endpoint.get(key) for key in ("IPAMConfig", "Links", "DriverOpts", "GwPriority")}
             networks[network]["Aliases"] = [alias for alias in endpoint["Aliases"] or [] if alias != short_id]
-        if self.needs_driver():
-            networks[NETWORK] = {}
-            if NETWORK not in self.driver_networks():
-                ipv6 = ["--ipv6"] if ":" in self.address else []
-                self.run("docker", "network", "create", "--driver=hushwire", "--ipam-driver=hushwire", *ipv6, NETWORK)
         return networks
 
     def create(self, purpose: str, config: dict[str, Any], networks: dict[str, Any]) -> str:

@@ -19,10 +19,8 @@
 # Once the interface belongs to a container, it is down whenever that container is.
 - name: Wait for the tunnels
   ansible.builtin.shell: >-
-    test -e {{ drop_ins }}/container.conf || test -e {{ drop_ins }}/docker-plugin.conf ||
+    test -e /etc/systemd/system/hushwire.service.d/container.conf ||
     hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60
-  vars:
-    drop_ins: /etc/systemd/system/hushwire.service.d
   changed_when: false
   when: _hushwire_outside != [] or _hushwire_members | selectattr('needs_interface') | list != []
 
