@@ -47,7 +47,7 @@ main() {
 deb() {
   local package indented=${DESCRIPTION//$'\n'/$'\n '}
   package=target/packages/hushwire_${version}_$(debian_arch).deb
-  install -D -t "$tree/DEBIAN" config/debian/{postinst,prerm,postrm}
+  install -D -t "$tree/DEBIAN" config/debian/{preinst,postinst,prerm,postrm}
   install -D -m 644 config/debian/lintian-overrides "$tree/usr/share/lintian/overrides/hushwire"
   gzip --best --no-name >"$tree/usr/share/doc/hushwire/changelog.Debian.gz" <<END
 hushwire ($version) unstable; urgency=medium
@@ -79,8 +79,8 @@ script() {
   sed 's/%/%%/g' "config/debian/$1"
 }
 
-# The scripts are those of the Debian package, with Debian's arguments. RPM runs the last two with 0 for a removal, and with
-# 1 for an upgrade.
+# The scripts are those of the Debian package, with Debian's arguments. RPM passes the number of versions that
+# will be installed after the step: 2 to the first script in an upgrade, and 0 to the last two in a removal.
 rpm() {
   cat >"$work/spec" <<END
 Name: hushwire
@@ -95,6 +95,9 @@ AutoReqProv: no
 $DESCRIPTION
 %install
 cp -a $tree/. %{buildroot}
+%pre
+if [ "\$1" -gt 1 ]; then set -- upgrade; else set -- install; fi
+$(script preinst)
 %post
 set -- configure
 $(script postinst)
@@ -102,7 +105,7 @@ $(script postinst)
 [ "\$1" != 0 ] || set -- remove
 $(script prerm)
 %postun
-[ "\$1" != 0 ] || set -- remove disable
+if [ "\$1" = 0 ]; then set -- remove disable; else set -- upgrade; fi
 $(script postrm)
 %files
 $(cd "$tree" && find . ! -type d -printf '/%P\n' -o -path '*/hushwire*' -printf '%%dir /%P\n' | LC_ALL=C sort)
