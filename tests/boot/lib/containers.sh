@@ -7,6 +7,7 @@ readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage
 engine=docker
 # An Alertmanager that the peer cannot join.
 readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
+readonly DEPLOY_MEMBER='docker compose up --detach --no-deps alertmanager'
 
 start_docker() {
   succeeds systemctl enable --now docker

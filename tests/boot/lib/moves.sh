@@ -23,7 +23,7 @@ attach_selected() {
 move_project() {
   project '[+ ]' >"$tree$COMPOSE_FILE"
   trial_finds_bad_mount
-  deploy_and_join "$(guide_block block:docker-up)"
+  deploy_and_join "$DEPLOY_MEMBER"
 }
 
 # The trial must fail while the launcher's mount is wrong, pass afterwards, and leave the old container running.

@@ -216,7 +216,7 @@ growing_cluster() {
   use_machine 1
   printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
     '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:docker-up)"
+  type_in "$DEPLOY_MEMBER"
   add_own_silence
 
   create_keys block:init-first-container
@@ -338,7 +338,7 @@ start_separate_project() {
   printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
     '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]' \
     "    command: $(separate_container_flags)" >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:docker-up)"
+  type_in "$DEPLOY_MEMBER"
 }
 
 start_shell_project() {
@@ -368,14 +368,14 @@ save_compose_file() {
 
 restore_project() {
   project '[- ]' >"$tree$COMPOSE_FILE"
-  deploy_and_join "$(guide_block block:docker-up)"
+  deploy_and_join "$DEPLOY_MEMBER"
 }
 
 move_project_as_printed() {
   merge_printed_lines docker:monitoring/alertmanager
   said 'Delete the lines that publish port 9094'
   sed -i '/- 9094:9094/d' "$tree$COMPOSE_FILE"
-  deploy_and_join "$(guide_block block:docker-up)"
+  deploy_and_join "$DEPLOY_MEMBER"
 }
 
 # add_launcher_to_project CONTAINER: replaces a running container that has never been in a cluster.

@@ -438,7 +438,7 @@ END
 }
 
 start_proxied_container() {
-  start_and_wait "$(guide_block block:docker-up)"
+  start_and_wait "$DEPLOY_MEMBER"
 }
 
 # The image runs as root. Its shell is busybox on machine1, and dash on machine2. With PAM, sudo stays as the command's parent.

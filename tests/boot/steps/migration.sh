@@ -343,5 +343,5 @@ stop_proxy() {
 migrate_project() {
   [[ $1 != last ]] || { move_project && return; }
   project '[-+ ]' | sed "s/--wait=30,/& --migrate, $1,/" >"$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:docker-up)"
+  type_in "$DEPLOY_MEMBER"
 }
