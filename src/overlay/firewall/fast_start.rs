@@ -88,8 +88,12 @@ pub(super) fn add_chains(table: &mut Table, egress: &Egress<'_>, has_sets: bool)
     // gossip port expires: the port is in `starting` while the member starts, and in `patient`
     // while the table must not reset the member's connections.
     table.chain("signal", None);
+    // An element keeps its first timeout, and an update changes only its expiry. A saved ruleset
+    // does not load if an expiry exceeds its timeout, so `patient` gets the longer timeout first.
+    let starting =
+        [("starting", START_TIMEOUT), ("patient", START_TIMEOUT), ("patient", GRACE_PERIOD)];
     for (signal, timers) in [
-        (JoinSignal::Starting, &[("starting", START_TIMEOUT), ("patient", GRACE_PERIOD)][..]),
+        (JoinSignal::Starting, &starting[..]),
         (JoinSignal::Watching, &[("patient", START_TIMEOUT)]),
     ] {
         let mut rule = vec![udp.clone(), transport_has(UDP_HEADER_LEN, signal.mark())];

@@ -337,6 +337,22 @@ fn join_is_reset_after_its_grace_period_unless_a_daemon_watches_it() {
     assert!(attempts.inspect(|it| println!("{it:?}")).any(|fates| fates == expected));
 }
 
+/// nftables.service loads a saved ruleset as a whole, or leaves the host without a firewall.
+#[test]
+#[ignore = "needs namespaces, /dev/net/tun and nft: scripts/test.sh runs it"]
+fn ruleset_that_is_saved_during_a_join_loads() {
+    let join = || {
+        let host = Host::new(false);
+        Setup::new(&host).install(&host);
+        let member = (host.address("own"), 9094).into();
+        for signal in [JoinSignal::Starting, JoinSignal::Watching] {
+            signal.send(member);
+            run("nft list ruleset | unshare --net nft --file -");
+        }
+    };
+    std::thread::spawn(join).join().unwrap();
+}
+
 /// Gossip outside the tunnel, which `strict` blocks for the users that it confines.
 const OUTGOING_GOSSIP: &str = "
     local  udp         underlay:4000  neighbour:9094  eth0  dropped stray
