@@ -82,6 +82,19 @@ pub(super) fn add_chains(table: &mut Table, overlay: &Overlay, group: &[u8], rep
     add_chain(table, overlay, "gossip", check_subnets, |table, rules| allow(table, rules, overlay));
 }
 
+/// Drops packets to each port that `[filter]` or a peer's own `allow` names.
+pub(super) fn drop_named_ports(table: &mut Table, overlay: &Overlay) {
+    let of_peers = overlay.exceptions.iter().map(|(_, rules)| rules);
+    for rule in overlay.allow.iter().chain(of_peers).flatten() {
+        let (protocol, ports) = match rule {
+            Rule::Tcp(ports) => (TCP, ports),
+            Rule::Udp(ports) => (UDP, ports),
+            Rule::All | Rule::Icmp => continue,
+        };
+        table.rule(&[is(L4PROTO, &[protocol as u8]), is_port_in(DPORT, ports)], DROP);
+    }
+}
+
 /// Adds the chains that allow only replies from the hosts in a subnet behind a machine.
 fn add_subnet_chains(table: &mut Table, overlay: &Overlay) {
     let mut overlay_addresses: Vec<_> = overlay.routes.iter().copied().filter(is_single).collect();

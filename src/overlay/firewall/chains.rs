@@ -4,14 +4,17 @@
 //! ```text
 //! # 9094 stands for the interface's group, and for each port of gossip.
 //! table inet hushwire_hush0 {
-//!   chain beside  { ip daddr { every overlay address and `closed` } return; accept }
+//!   chain beside  { ip daddr { every overlay address } return; accept }
 //!   chain clear   { tcp dport 9094 drop; udp dport 9094 drop }
-//!   chain enter   { jump beside; jump clear; fib daddr . iif type local accept;
+//!   chain enter   { ip daddr { `closed` } jump clear;
+//!                   jump beside; jump clear; fib daddr . iif type local accept;
 //!                   ip saddr { networks behind this machine } jump onward; drop }
 //!   chain onward  { ip daddr { peers } accept }
 //!   chain own     { jump clear; fib saddr . oif type local return; drop }
-//!   chain exit    { ip saddr { ours } jump own; jump beside; jump clear;
-//!                   ip saddr { closed networks } jump home; drop }
+//!   chain exit    { ip saddr { ours } jump own; ip daddr { `closed` } jump unlisted;
+//!                   jump beside; jump clear; ip saddr { closed networks } jump home; drop }
+//!   chain unlisted { from or to port 9094 drop; ip saddr { closed networks } jump home;
+//!                    to a port that [filter] names drop }
 //!   chain home    { fib saddr . oif type local accept }
 //!   chain gossip  { see `allowed.rs` }
 //!   chain send    { see `egress.rs` }
@@ -45,7 +48,7 @@ use super::allowed::UdpReplies;
 use super::egress::Egress;
 use super::nftables::{
     ACCEPT, DADDR_OF_IIF, DPORT, DROP, IIF, IIFGROUP, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN,
-    SADDR, SADDR_OF_OIF, Table, counter, is, is_not, jump,
+    SADDR, SADDR_OF_OIF, SPORT, Table, counter, is, is_not, jump,
 };
 use super::strict::StrictRules;
 use super::{REFUSED_IN, REFUSED_OUT, allowed, fast_start, host_prefix, own_addresses, probe};
@@ -86,13 +89,15 @@ pub(super) fn table(
     strict_rules: Option<&StrictRules>,
     features: Features,
 ) -> Table {
+    let overlay_networks = overlay_networks(overlay, interface_addresses);
     let builder = Builder {
         overlay,
         interface_addresses,
         features,
         group: group(&overlay.interface).to_ne_bytes(),
         own_addresses: own_addresses(overlay),
-        closed_networks: closed_networks(overlay, interface_addresses),
+        closed_networks: &overlay_networks | &overlay.closed,
+        overlay_networks,
     };
     let Builder { group, own_addresses, closed_networks, .. } = &builder;
     let Features { can_reject, udp_replies, .. } = features;
@@ -123,16 +128,16 @@ pub(super) fn table(
 }
 
 /// Returns the addresses and subnets that may be reached only through the interface.
-fn closed_networks(overlay: &Overlay, interface_addresses: &[IpNet]) -> BTreeSet<IpNet> {
-    let mut closed_networks = overlay.closed.clone();
-    closed_networks.extend(interface_addresses.iter().chain(&overlay.addresses).map(host_prefix));
+fn overlay_networks(overlay: &Overlay, interface_addresses: &[IpNet]) -> BTreeSet<IpNet> {
+    let mut networks: BTreeSet<_> =
+        interface_addresses.iter().chain(&overlay.addresses).map(host_prefix).collect();
 
     // The firewall is installed without our own addresses before the machine's network is up. At
     // that stage, block only the peers' single addresses: a routed subnet may turn out to be a
     // local network.
     let is_up = !overlay.addresses.is_empty();
-    closed_networks.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
-    closed_networks
+    networks.extend(overlay.routes.iter().filter(|route| is_up || is_single(route)));
+    networks
 }
 
 /// The inputs that several chains share.
@@ -144,6 +149,9 @@ struct Builder<'a> {
     /// The interface's group, in the byte order in which a rule compares it.
     group: [u8; 4],
     own_addresses: Vec<IpNet>,
+    /// The addresses and subnets that may be reached only through the interface.
+    overlay_networks: BTreeSet<IpNet>,
+    /// `overlay_networks`, and all other prefixes to which gossip must not leave.
     closed_networks: BTreeSet<IpNet>,
 }
 
@@ -155,12 +163,13 @@ impl Builder<'_> {
     fn add_other_interface_chains(&self, table: &mut Table) {
         let Self { overlay, interface_addresses, own_addresses, closed_networks, .. } = self;
         let has_fib = self.features.has_fib;
+        let subnets = || closed_networks.iter().copied().filter(|network| !is_single(network));
         let local = u32::from(libc::RTN_LOCAL).to_ne_bytes();
 
         // `beside`: accepts a packet whose destination is outside the overlay. A packet for the
         // overlay returns to the calling chain for further checks.
         table.chain("beside", None);
-        table.rules_to(closed_networks.iter().copied(), RETURN);
+        table.rules_to(self.overlay_networks.iter().copied(), RETURN);
         table.rule(&[], ACCEPT);
 
         // `clear`: drops gossip that would travel in plaintext ("in the clear").
@@ -180,6 +189,7 @@ impl Builder<'_> {
         // address passes if it is not gossip and the interface on which it arrived has that address
         // too.
         table.chain("enter", None);
+        table.rules_to(overlay.closed.iter().copied(), jump("clear"));
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
         if has_fib {
@@ -206,6 +216,18 @@ impl Builder<'_> {
             table.rule(&[is(SADDR_OF_OIF, &local)], ACCEPT);
         }
 
+        // `unlisted`: checks a packet for an address that the overlay has no route to. The site may
+        // use that address, so drop only gossip and the ports that `[filter]` names.
+        table.chain("unlisted", None);
+        table.rule(&[], jump("clear"));
+        for port in &overlay.gossip_ports {
+            for protocol in [TCP, UDP] {
+                table.rule(&[is(L4PROTO, &[protocol as u8]), is(SPORT, &port.to_be_bytes())], DROP);
+            }
+        }
+        table.rules_for(SADDR, subnets(), jump("home"));
+        allowed::drop_named_ports(table, overlay);
+
         // `exit`: checks a packet that leaves by another interface, and drops it if it belongs in
         // the tunnel.
         table.chain("exit", None);
@@ -214,10 +236,10 @@ impl Builder<'_> {
             interface_addresses.iter().map(host_prefix).chain(own_addresses.clone()),
             jump("own"),
         );
+        table.rules_to(overlay.closed.iter().copied(), jump("unlisted"));
         table.rule(&[], jump("beside"));
         table.rule(&[], jump("clear"));
-        let subnets = closed_networks.iter().filter(|network| !is_single(network));
-        table.rules_for(SADDR, subnets.copied(), jump("home"));
+        table.rules_for(SADDR, subnets(), jump("home"));
         table.rule(&[], DROP);
     }
 

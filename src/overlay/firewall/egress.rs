@@ -30,7 +30,7 @@ pub(crate) struct Egress<'a> {
     pub(crate) group: &'a [u8],
     /// This machine's overlay addresses.
     pub(crate) own_addresses: &'a [IpNet],
-    /// The addresses and subnets that may be reached only through the interface.
+    /// The addresses and subnets that gossip may reach only through the interface.
     pub(crate) closed_networks: &'a BTreeSet<IpNet>,
     pub(crate) strict_rules: Option<&'a StrictRules>,
     /// False if the kernel has no `reject` expression. Packets are then dropped instead of

@@ -1,5 +1,5 @@
-//! The prefixes that the firewall blocks outside the tunnel, although no machine in the
-//! configuration has them.
+//! The prefixes to which the firewall blocks the overlay's ports outside the tunnel, although no
+//! machine in the configuration has them.
 //!
 //! Alertmanagers learn about members from each other. So the local Alertmanager also sends to
 //! machines that were removed from the local configuration, or are not in it yet.

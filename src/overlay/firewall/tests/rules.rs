@@ -260,6 +260,37 @@ fn overlay_addresses_are_closed_outside_the_tunnel() {
     assert_fates(|_, setup| _ = setup.overlay.closed.insert("0.0.0.0/8".parse().unwrap()), cases);
 }
 
+/// Another network of the site may have the overlay's subnet, or the address of a removed machine.
+#[test]
+#[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
+fn unlisted_address_is_closed_only_for_gossip_and_the_named_ports() {
+    let always = "
+        local  syn   underlay:4000   unlisted:443   eth0  passes
+        local  data  underlay:22     unlisted:4000  eth0  passes
+        local  data  underlay:80     unlisted:4000  eth0  passes
+        local  udp   underlay:4000   unlisted:80    eth0  passes
+        local  ping  underlay        unlisted       eth0  passes
+        hush1  syn   neighbour:4000  unlisted:443   eth0  passes
+        local  syn   own:4000        unlisted:443   eth0  dropped
+        local  udp   underlay:4000   unlisted:9094  eth0  dropped
+        local  data  underlay:4000   unlisted:9194  eth0  dropped
+        local  udp   underlay:9094   unlisted:4000  eth0  dropped
+        local  data  underlay:9094   unlisted:4000  eth0  dropped
+        hush1  udp   neighbour:4000  unlisted:9094  eth0  dropped";
+    let named = "
+        local  syn   underlay:4000   unlisted:80    eth0  dropped
+        local  udp   underlay:4000   unlisted:53    eth0  dropped
+        local  syn   underlay:4000   unlisted:9093  eth0  dropped";
+    assert_fates(|_, _| {}, &format!("{always}{named}"));
+    let removed = |host: &Host, setup: &mut Setup| {
+        setup.overlay.closed = [host.address("unlisted").into()].into();
+    };
+    assert_fates(removed, &format!("{always}{named}"));
+    for allow in [None, Some(vec![Rule::All])] {
+        assert_fates(|_, setup| setup.overlay.allow.clone_from(&allow), always);
+    }
+}
+
 /// Only the first fragment has the ports that the rules check.
 #[test]
 #[ignore = "needs namespaces and /dev/net/tun: scripts/test.sh runs it"]
@@ -304,9 +335,9 @@ fn address_that_another_interface_has_too_is_closed_only_for_gossip() {
         local  syn  former:4000     neighbour:22    eth0   passes
         local  syn  former:4000     neighbour:9094  eth0   dropped
         local  syn  former:4000     peer:22         eth0   dropped
-        local  syn  overlap:4000    unlisted:22     eth0   passes
+        local  syn  overlap:4000    unlisted:80     eth0   passes
         local  udp  overlap:4000    unlisted:9094   eth0   dropped
-        local  syn  overlap:4000    unlisted:22     hush1  dropped";
+        local  syn  overlap:4000    unlisted:80     hush1  dropped";
     let change = |host: &Host, _: &mut Setup| {
         host.add_address("former", "eth0");
         host.add_address("overlap", "eth0");
