@@ -139,6 +139,13 @@ impl Document {
         addresses
     }
 
+    /// Returns the gossip ports, even if the file is not TOML.
+    pub(crate) fn gossip_ports(&self) -> Vec<u16> {
+        let (report, table) = (self.report(), self.recovered_table());
+        let rules: Vec<_> = self.strings().iter().flat_map(|string| values::rule(string)).collect();
+        parser::gossip(Section::root(&table, &report).section("gossip"), Some(&rules)).ports
+    }
+
     pub(super) fn report(&self) -> Report<'_> {
         Report::new(&self.path, &self.toml)
     }

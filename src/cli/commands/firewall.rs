@@ -9,10 +9,10 @@ use clap::Args;
 
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::cli::ConfigFile;
-use crate::config::Document;
+use crate::config::load_for_all;
 use crate::overlay;
-use crate::process::LastKnownGood;
 use crate::process::unit::firewall::{self, Installed};
+use crate::process::{InService, LastKnownGood};
 
 /// Install the firewall table that keeps gossip in the overlay
 ///
@@ -63,8 +63,14 @@ pub(super) fn install(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
-    let config = read_or_last_known_good(path, environment, Document::settings);
+    let in_service = InService::read(&last_known_good);
+    let config = read_or_last_known_good(path, environment, |file| {
+        let config = file.settings()?;
+        in_service.refuse_real_address(&config).map(|()| config)
+    });
+    // Block nothing for a file with real addresses: a live cluster may gossip on those.
     if config.is_err()
+        && load_for_all(path).is_err()
         && let Err(error) = firewall::block_addresses_in_invalid_file(path, &last_known_good)
     {
         remark(format_args!("hushwire: {error}"));

@@ -299,16 +299,15 @@ fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Fai
 ///
 /// A tunnel's address is accepted, because hushwire may be about to replace that tunnel.
 fn require_new_addresses(addresses: &[IpNet]) -> Result<(), Failure> {
-    for address in addresses.iter().map(IpNet::addr) {
-        if let Some(interface) = overlay::non_tunnel_with_address(address) {
-            return Err(Failure::failed(format_args!(
-                "{interface} already has the address {address}\n\
-                 --address takes a new address for the tunnel, from a subnet that your network does not use. \
-                 hushwire blocks that address outside the tunnel. Nothing was changed."
-            )));
-        }
-    }
-    Ok(())
+    let addresses: Vec<_> = addresses.iter().map(IpNet::addr).collect();
+    let Some((address, interface)) = overlay::non_tunnel_with_address(&addresses) else {
+        return Ok(());
+    };
+    Err(Failure::failed(format_args!(
+        "{interface} already has the address {address}\n\
+         --address takes a new address for the tunnel, from a subnet that your network does not use. \
+         hushwire blocks that address outside the tunnel. Nothing was changed."
+    )))
 }
 
 /// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into

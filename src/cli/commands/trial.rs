@@ -19,7 +19,7 @@ use crate::config::{Netns, loader};
 use crate::control::uapi::{BindError, SOCKET_DIRECTORY};
 use crate::deployment::{Deployment, RUN_TMPFS};
 use crate::overlay;
-use crate::process::LastKnownGood;
+use crate::process::{InService, LastKnownGood};
 use crate::sys::{accounts, sandbox};
 use crate::text;
 
@@ -47,6 +47,7 @@ pub(super) fn run(
     }
 
     let state = LastKnownGood::of(&config.path, environment.state_directory.as_deref());
+    InService::read(&state).refuse_real_address(&config)?;
     let device = File::options().read(true).write(true).open("/dev/net/tun");
     let problems = [
         device.err().map(|error| overlay::Error::NoTunDevice(error).to_string()),

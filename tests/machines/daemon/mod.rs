@@ -10,6 +10,7 @@
 //!   with a [`fake_docker`]
 //! - [`conflicts`]: other programs have names, ports and addresses of the configuration;
 //!   [`accidents`]: they change them
+//! - [`first_use`]: a new configuration claims what the machine already uses
 //! - [`rest`]: an idle hushwire sleeps, and events wake it
 //! - [`older`]: older kernels
 
@@ -19,6 +20,7 @@ mod container;
 mod disk;
 pub(crate) mod fake_docker;
 mod fallback;
+mod first_use;
 mod lifecycle;
 mod netns;
 mod older;

@@ -289,7 +289,9 @@ fn member_is_found_in_the_file_by_name_host_name_or_address() {
     // hushwire has never run here, so no firewall would stop the gossip.
     machine.sysctl("net/ipv4/ip_nonlocal_bind", "1");
     assert_eq!(flags("machine1", ""), ALONE);
-    machine.ip("address add 10.99.0.1/32 dev lo");
+    machine.ip("tuntap add tun0 mode tun");
+    machine.ip("address add 10.99.0.1/32 dev tun0");
+    machine.ip("link set tun0 up");
     assert_eq!(flags("machine2", ""), OVERLAY.join(" "));
 }
 
