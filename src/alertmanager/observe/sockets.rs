@@ -88,12 +88,17 @@ impl Sockets {
 /// Returns the hosts that have a TCP connection to a local port. This walks through all
 /// connections.
 pub(crate) fn clients(port: u16) -> BTreeSet<IpAddr> {
-    let client = |line: &str| {
+    let connections = connections().into_iter();
+    connections.filter(|(local, _)| local.port() == port).map(|(_, remote)| remote.ip()).collect()
+}
+
+/// Returns the local and the remote address of each established TCP connection.
+pub(crate) fn connections() -> Vec<(SocketAddr, SocketAddr)> {
+    let connection = |line: &str| {
         let socket = parse_line(line, TCP_ESTABLISHED)?;
-        let remote = parse_address(line.split_whitespace().nth(2)?)?;
-        (socket.address.port() == port).then_some(remote.ip())
+        Some((socket.address, parse_address(line.split_whitespace().nth(2)?)?))
     };
-    proc_table(&TCP).lines().filter_map(client).collect()
+    proc_table(&TCP).lines().filter_map(connection).collect()
 }
 
 /// Returns the listening sockets of a protocol. Port 0 matches all ports.

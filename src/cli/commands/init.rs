@@ -16,7 +16,7 @@ use ipnet::IpNet;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
-use super::{Environment, Failure, load};
+use super::{Environment, Failure, first_use, load};
 use crate::alertmanager::live_cluster;
 use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
@@ -51,8 +51,8 @@ Examples, on the first machine and on each other one:
 
 Exit codes:
   0  the key is written and the block is printed
-  1  a key exists, the address is in use, or key or block cannot be written;
-     nothing was changed
+  1  a key exists, the address or its subnet is in use, or key or block cannot
+     be written; nothing was changed
   2  invalid arguments; nothing was changed"
 )]
 pub(crate) struct InitArgs {
@@ -172,6 +172,7 @@ pub(super) fn run(
     if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
         return reprint_block(&existing, arguments, out);
     }
+    require_unused_subnets(&arguments.address)?;
 
     let directory = parent_directory(config);
     let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
@@ -296,8 +297,6 @@ fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Fai
 
 /// Refuses an address that this machine already has. With each machine's real address in the shared
 /// file, the firewall would block all traffic between them.
-///
-/// A tunnel's address is accepted, because hushwire may be about to replace that tunnel.
 fn require_new_addresses(addresses: &[IpNet]) -> Result<(), Failure> {
     let addresses: Vec<_> = addresses.iter().map(IpNet::addr).collect();
     let Some((address, interface)) = overlay::non_tunnel_with_address(&addresses) else {
@@ -308,6 +307,20 @@ fn require_new_addresses(addresses: &[IpNet]) -> Result<(), Failure> {
          --address takes a new address for the tunnel, from a subnet that your network does not use. \
          hushwire blocks that address outside the tunnel. Nothing was changed."
     )))
+}
+
+/// Refuses an address from a subnet that this machine uses, such as that of the admins' VPN.
+fn require_unused_subnets(addresses: &[IpNet]) -> Result<(), Failure> {
+    let subnets = network::around(addresses.iter().copied(), &[]);
+    let Some(problem) = first_use::describe_used_subnet(&subnets, config::DEFAULT_NAME) else {
+        return Ok(());
+    };
+    let text = format!(
+        "hushwire: {problem}\n\
+         --address takes a new address for the tunnel, from a subnet that your network does not use. \
+         If hushwire replaces another tunnel, take that tunnel down first. Nothing was changed."
+    );
+    Err(Failure::Failed(wrap::lines(&text).trim_end().to_owned()))
 }
 
 /// Formats a remark as a TOML comment, so that the user can paste the terminal's whole output into

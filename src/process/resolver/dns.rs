@@ -31,6 +31,13 @@ pub(super) fn addresses(name: &str) -> Vec<IpAddr> {
     query_all(&servers, &full_names(name, &search))
 }
 
+/// Returns this machine's name servers, including those behind systemd-resolved's stub.
+pub(crate) fn name_servers() -> Vec<IpAddr> {
+    let files = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
+    let texts = files.into_iter().flat_map(fs::read_to_string);
+    texts.flat_map(|text| parse(&text).0).map(|server| server.ip()).collect()
+}
+
 /// Returns the servers and the search list of resolv.conf(5).
 fn parse(text: &str) -> (Vec<SocketAddr>, Vec<&str>) {
     let mut servers = Vec::new();

@@ -112,3 +112,103 @@ fn table_of_a_file_that_was_never_in_service_drops_only_gossip() {
         assert!(gossip.is_err(), "{family:?} {typo}");
     }
 }
+
+/// Returns the files of machine1, with an overlay address of each family.
+fn files_with(head: &str) -> Scratch {
+    let identities = Identity::all(2, Family::V4, &[Family::V4, Family::V6]);
+    Tunnel::write_files(&identities[0], &shared_file(head, &identities))
+}
+
+/// Asserts that `check` and `init` refuse the guides' subnets, and that `init` writes nothing.
+#[track_caller]
+fn assert_subnet_is_refused(machine: &Machine, reason: &str) {
+    let network = format!("{GOSSIP_ONLY}network = [\"10.99.0.0/24\", \"fd99::/64\"]");
+    for head in ["", &network] {
+        assert_refused(&hushwire(machine, &files_with(head), "check", &[]), reason);
+    }
+
+    let empty = Scratch::new("init");
+    let arguments = ["machine1.test", "--address=10.99.0.1", "--address=fd99::1"];
+    let output = hushwire(machine, &empty, "init", &arguments);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{said}");
+    assert_says(&said, reason);
+    assert!(said.lines().all(|line| line.len() <= 80), "{said}");
+    assert!(output.stdout.is_empty() && !empty.path().join("private.key").exists());
+}
+
+#[test]
+fn subnet_with_an_address_or_a_route_of_this_machine_is_refused() {
+    for (command, reason) in [
+        ("address add 10.99.0.7/32 dev wg0", "10.99.0.0/24: wg0 has the address 10.99.0.7"),
+        ("address add 10.99.0.1/24 dev wg0", "10.99.0.0/24: wg0 has the address 10.99.0.1"),
+        ("address add 10.99.0.7/32 dev lo", "lo has the address 10.99.0.7"),
+        ("address add 10.99.5.1/16 dev eth0", "eth0 has a route to 10.99.0.0/16"),
+        ("address add fd99::7/64 dev eth0 nodad", "fd99::/64: eth0 has the address fd99::7"),
+        ("route add 10.99.0.128/25 via 192.0.2.254", "eth0 has a route to 10.99.0.128/25"),
+        ("route add 10.99.0.9 dev wg0 table 52", "wg0 has a route to 10.99.0.9/32"),
+        ("route add fd99::/48 via 2001:db8::fe", "eth0 has a route to fd99::/48"),
+    ] {
+        let lab = Lab::new(1);
+        let machine = lab.machine(1);
+        for command in ["tuntap add wg0 mode tun", "link set wg0 up", command] {
+            machine.ip(command);
+        }
+        assert_subnet_is_refused(machine, reason);
+    }
+}
+
+#[test]
+fn subnet_of_a_name_server_or_a_login_is_refused_but_not_that_of_a_wide_route() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    for command in
+        ["default via 192.0.2.254", "10.0.0.0/8 via 192.0.2.254", "fd00::/8 via 2001:db8::fe"]
+    {
+        machine.ip(&format!("route add {command}"));
+    }
+    let files = files_with("");
+    let assert_passes = || assert!(hushwire(machine, &files, "check", &[]).status.success());
+    assert_passes();
+
+    for (family, remote) in [(Family::V4, "10.99.0.50"), (Family::V6, "fd99::50")] {
+        let resolved = "mkdir -p /run/systemd/resolve; echo $0 >/run/systemd/resolve/resolv.conf";
+        machine.run("sh", &["-c", resolved, &format!("nameserver {remote}")]);
+        assert_subnet_is_refused(machine, &format!("its name server is {remote}"));
+        machine.run("sh", &["-c", resolved, ""]);
+
+        let nodad = if family == Family::V6 { " nodad" } else { "" };
+        lab.switch.ip(&format!("address add {remote} dev br0{nodad}"));
+        let at = with_port(remote, 22);
+        let _server = lab.switch.listen(&at).expect("the port is free");
+        let login = machine.connect(at.parse().expect("an address"), seconds(30)).expect("a route");
+        assert_subnet_is_refused(machine, &format!("has a connection with {at}"));
+        login.shutdown(std::net::Shutdown::Both).expect("a connection");
+        assert_passes();
+    }
+}
+
+#[test]
+fn used_subnet_stops_no_start_and_is_accepted_once_it_is_in_service() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    machine.ip("address add 10.99.0.77/24 dev eth0");
+    machine.ip("address add 10.98.0.77/24 dev eth0");
+    let identities = Identity::all(3, Family::V4, &[Family::V4]);
+    let mut tunnels = Tunnel::start_all(&lab, &identities[..1]);
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    let copy = Tunnel::write_files(&identities[0], &file);
+    tunnels[0].write_config(&file);
+    for command in ["reload", "check"] {
+        assert!(tunnels[0].hushwire(command, &[]).status.success(), "{command}");
+    }
+    assert!(hushwire(machine, &copy, "check", &[]).status.success());
+
+    tunnels[0].write_config(&file.replace("10.99.", "10.98."));
+    for command in ["reload", "check"] {
+        assert_refused(&tunnels[0].hushwire(command, &[]), "already uses 10.98.0.0/24");
+    }
+    tunnels[0].terminate();
+    tunnels[0].write_config(&file);
+    assert!(tunnels[0].hushwire("check", &[]).status.success());
+}
