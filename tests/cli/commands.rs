@@ -8,6 +8,8 @@ use std::process::{Command, Output, Stdio};
 
 use tempfile::TempDir;
 
+use crate::in_service::state_directory;
+
 const COMMANDS: [&str; 17] = [
     "up",
     "check",
@@ -58,6 +60,13 @@ fn run(program: &str, arguments: &[&str], input: &[u8]) -> Output {
 
 fn hushwire(arguments: &[&str]) -> Output {
     run(env!("CARGO_BIN_EXE_hushwire"), arguments, b"")
+}
+
+/// Runs `hushwire check` on a file that has been in service.
+fn check_in_service(config: &str) -> Output {
+    let state = state_directory(config);
+    let variable = format!("STATE_DIRECTORY={}", state.path().display());
+    run("env", &[&variable, env!("CARGO_BIN_EXE_hushwire"), "check", "--config", config], b"")
 }
 
 fn hushwire_with_input(arguments: &[&str], input: &[u8]) -> Output {
@@ -241,7 +250,7 @@ fn init_writes_a_key_and_prints_a_peer_block() {
     );
 
     std::fs::write(&config, &output.stdout).unwrap();
-    let check = hushwire(&["check", "--config", &config]);
+    let check = check_in_service(&config);
     assert_code(&check, 0);
     let filter = "\nfilter      tcp/9094 udp/9094 icmp\n";
     for part in ["machine1", "hush0", "10.99.0.1/32 fd99::1/128", "51820", filter] {
@@ -378,7 +387,7 @@ fn suggested_commands_work_with_a_space_and_a_quote_in_the_path() {
         text(&output.stdout).to_owned()
     };
     let (real, last_argument) = ("\"$0\" \"$@\"", "shift $(($# - 1)); printf %s \"$1\"");
-    let summary = text(&hushwire(&["check", "--config", &config]).stdout).to_owned();
+    let summary = text(&check_in_service(&config).stdout).to_owned();
     let public_key = type_in(&init(&config, &arguments), "hushwire pubkey", real);
     assert!(summary.contains(&format!("\npublic key  {public_key}")), "{summary}");
     let status = hushwire(&["status", "--config", &config]);
@@ -430,7 +439,7 @@ fn init_prints_no_filter_if_the_file_has_one() {
     assert_eq!(file.matches("[filter]").count(), 1);
     let config = scratch.path("machine1/hushwire.toml");
     std::fs::write(&config, &file).unwrap();
-    assert_code(&hushwire(&["check", "--config", &config]), 0);
+    assert_code(&check_in_service(&config), 0);
     // For a new key, `init` finds the section in the file.
     std::fs::remove_file(scratch.path("machine1/private.key")).unwrap();
     let output = init(&config, &["--name", "machine1", "--address", "10.99.0.1"]);
@@ -455,7 +464,7 @@ fn all_that_init_shows_can_be_pasted_and_a_second_filter_is_explained() {
     };
     let check = |file: &str| {
         std::fs::write(config(1), file).unwrap();
-        hushwire(&["check", "--config", &config(1)])
+        check_in_service(&config(1))
     };
 
     let mut file = shown(1, &[]) + &shown(2, &["--block-only"]);
@@ -670,7 +679,7 @@ fn key_file_loads_as_powershell_saves_it() {
     ];
     for bytes in encodings {
         std::fs::write(&file, &bytes).unwrap();
-        let checked = hushwire(&["check", "--config", &config]);
+        let checked = check_in_service(&config);
         assert!(text(&checked.stdout).contains(text(&public).trim()), "{checked:?}");
         assert_eq!(hushwire_with_input(&["pubkey"], &bytes).stdout, public);
     }
@@ -787,7 +796,7 @@ fn write_cluster(scratch: &Scratch, interface: &str) -> String {
 fn check_and_alertmanager_flags_read_the_shared_file() {
     let scratch = Scratch::new();
     let config = write_cluster(&scratch, "");
-    let check = hushwire(&["check", "--config", &config]);
+    let check = check_in_service(&config);
     assert_code(&check, 0);
     let peer = "machine2, 10.99.0.2/32, machine2.example.org:51820";
     assert!(text(&check.stdout).contains(peer), "{}", text(&check.stdout));
@@ -841,7 +850,9 @@ fn check_reports_files_that_the_service_cannot_read() {
     run("install", &["/dev/stdin", &scratch.path("systemctl")], script.as_bytes());
     let path = format!("PATH={}:/usr/bin:/bin", scratch.0.path().display());
     let program = env!("CARGO_BIN_EXE_hushwire");
-    let check = || run("env", &[&path, program, "check", "--config", &config], b"");
+    let state = state_directory(&config);
+    let in_service = format!("STATE_DIRECTORY={}", state.path().display());
+    let check = || run("env", &[&path, &in_service, program, "check", "--config", &config], b"");
 
     let output = check();
     assert_code(&output, 2);
@@ -997,7 +1008,7 @@ fn check_shows_whether_the_machine_has_a_name() {
     let config = write_cluster(&scratch, "");
     let machine = |file: &str| {
         std::fs::write(&config, file).unwrap();
-        let check = hushwire(&["check", "--config", &config]);
+        let check = check_in_service(&config);
         assert_code(&check, 0);
         text(&check.stdout).lines().nth(1).unwrap().to_owned()
     };
@@ -1021,7 +1032,7 @@ fn check_and_its_errors_fit_80_columns() {
     let file = file.replace("allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n", &rules);
     let file = file.replace("allowed_ips = [\"10.99.0.2/32\"]\n", &peer);
     std::fs::write(&config, &file).unwrap();
-    let check = hushwire(&["check", "--config", &config]);
+    let check = check_in_service(&config);
     assert_code(&check, 0);
     std::fs::write(&config, format!("{file}[interface]\ntypo = 1\n")).unwrap();
     let errors = hushwire(&["check", "--config", &config]);

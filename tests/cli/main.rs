@@ -3,6 +3,8 @@
 mod commands;
 mod completions;
 mod config_errors;
+#[path = "../support/in_service.rs"]
+mod in_service;
 mod init_site;
 mod manual;
 mod synopses;

@@ -4,6 +4,8 @@ mod citations;
 mod deployment;
 #[path = "../support/guides.rs"]
 mod guides;
+#[path = "../support/in_service.rs"]
+mod in_service;
 mod installer;
 mod manual;
 #[path = "../support/manual.rs"]

@@ -3,18 +3,21 @@
 //!
 //! `up` tests only the addresses, because a start must not depend on who is logged in.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use ipnet::IpNet;
 
 use super::Environment;
-use crate::alertmanager::observe::sockets;
+use crate::alertmanager::observe::{listeners, sockets};
 use crate::config::model::Config;
 use crate::config::{Errors, network};
 use crate::control::uapi::{ClientError, fetch_status};
 use crate::overlay::foreign::{self, Claim};
 use crate::process::resolver::dns::name_servers;
+use crate::process::unit::Unit;
 use crate::process::{InService, LastKnownGood};
+use crate::sys::udp::Udp;
 
 /// Refuses the first conflict of a configuration, which the service will read at `service_path`.
 pub(super) fn refuse_conflict(
@@ -22,24 +25,67 @@ pub(super) fn refuse_conflict(
     service_path: &Path,
     environment: &Environment,
 ) -> Result<(), Errors> {
-    // The file may be the operator's copy of the one with which hushwire runs.
+    let Some(in_service) = in_service(config, service_path, environment) else { return Ok(()) };
+    refuse_addresses(config, &in_service)?;
+    // An enabled service would take the port from its owner at the next boot.
+    if in_service.has_port(config) { Ok(()) } else { refuse_taken_port(config, service_path) }
+}
+
+/// Like [`refuse_conflict`], but leaves the port to the running hushwire, which refuses a reload if
+/// it cannot bind the port.
+pub(super) fn refuse_reload(config: &Config, environment: &Environment) -> Result<(), Errors> {
+    let in_service = in_service(config, &config.path, environment);
+    in_service.map_or(Ok(()), |in_service| refuse_addresses(config, &in_service))
+}
+
+/// Returns what has been in service; `None` if a hushwire runs but has saved no record of that.
+fn in_service(
+    config: &Config,
+    service_path: &Path,
+    environment: &Environment,
+) -> Option<InService> {
     let status = fetch_status(&config.interface.name);
     let running = status.as_ref().ok().and_then(|status| status.configuration.as_ref());
     let is_running = running.is_some() || matches!(status, Err(ClientError::Silent(..)));
+    // The file may be the operator's copy of the one with which hushwire runs.
     let path = running.map_or(service_path, |running| &running.path);
-    let in_service =
-        InService::read(&LastKnownGood::of(path, environment.state_directory.as_deref()));
-    // A hushwire without a writable state directory is in service, but has no record of it.
-    if is_running && in_service.is_empty() {
+    let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
+    Some(InService::read(&last_known_good)).filter(|saved| !is_running || !saved.is_empty())
+}
+
+fn refuse_addresses(config: &Config, in_service: &InService) -> Result<(), Errors> {
+    in_service.refuse_real_address(config)?;
+    refuse_used_subnet(config, in_service)
+}
+
+fn refuse_taken_port(config: &Config, service_path: &Path) -> Result<(), Errors> {
+    let port = config.interface.listen_port;
+    if !Udp::bind(port, 0).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
         return Ok(());
     }
 
-    in_service.refuse_real_address(config)?;
-    refuse_used_subnet(config, &in_service)
+    let is_starting =
+        || Unit::find(service_path).is_some_and(|unit| unit.active_state() == "activating");
+    let sockets = listeners::all().into_iter();
+    let mut sockets = sockets.filter(|socket| !socket.is_tcp && socket.address.port() == port);
+    let owner = match sockets.find_map(|socket| socket.process) {
+        // systemd holds the port for a service whose first start keeps failing for another reason.
+        Some(process) if (process.pid == 1 || process.name() == "hushwire") && is_starting() => {
+            return Ok(());
+        }
+        Some(process) => format!("{} (process {})", process.name(), process.pid),
+        None => "the kernel's WireGuard (see `wg show`), or a process of another user".to_owned(),
+    };
+    Err(Errors::conflict(
+        &config.path,
+        &format!("UDP port {port} is already in use by {owner}"),
+        "change the port in this machine's endpoint, and in listen_port if that is set",
+    ))
 }
 
 fn refuse_used_subnet(config: &Config, in_service: &InService) -> Result<(), Errors> {
-    let is_outside = |address: &IpNet| !config.network.iter().any(|it| it.contains(address));
+    let is_outside =
+        |address: &IpNet| !config.network.iter().any(|subnet| subnet.contains(address));
     let mut subnets = config.network.clone();
     subnets.extend(network::around(config.single_addresses().filter(is_outside), &[]));
     let known = in_service.addresses();

@@ -212,3 +212,32 @@ fn used_subnet_stops_no_start_and_is_accepted_once_it_is_in_service() {
     tunnels[0].write_config(&file);
     assert!(tunnels[0].hushwire("check", &[]).status.success());
 }
+
+#[test]
+fn taken_udp_port_is_refused_until_it_has_been_in_service() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let identities = Identity::all(1, Family::V4, &[Family::V4]);
+    let file = shared_file(GOSSIP_ONLY, &identities);
+    let owner = format!("(process {})", std::process::id());
+    for address in ["0.0.0.0:51820", "[2001:db8::1]:51820"] {
+        let _vpn = machine.udp(address).expect("the port is free");
+        let output = hushwire(machine, &Tunnel::write_files(&identities[0], &file), "check", &[]);
+        assert_refused(&output, "UDP port 51820 is already in use by");
+        assert_refused(&output, &owner);
+    }
+
+    let mut tunnels = Tunnel::start_all(&lab, &identities);
+    let _other = machine.udp("0.0.0.0:51999").expect("the port is free");
+    assert!(tunnels[0].hushwire("reload", &[]).status.success());
+    tunnels[0].write_config(&file.replace(":51820", ":51999"));
+    assert_refused(&tunnels[0].hushwire("check", &[]), "UDP port 51999 is already in use by");
+
+    tunnels[0].terminate();
+    tunnels[0].write_config(&file);
+    let _later = machine.udp("0.0.0.0:51820").expect("the port is free");
+    let output = tunnels[0].hushwire("check", &[]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && !said.contains("stop"), "{said}");
+    assert_says(&said, "warning: UDP port 51820 on IPv4: Address");
+}

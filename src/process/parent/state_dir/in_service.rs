@@ -38,6 +38,19 @@ impl InService {
         self.0.iter().flat_map(Config::single_addresses).collect()
     }
 
+    /// Returns true if this machine, whose configuration is `config`, has had the same UDP port.
+    pub(crate) fn has_port(&self, config: &Config) -> bool {
+        let Some(last) = &self.0 else { return false };
+        // The machine may have a new key, or a new address.
+        let own = &config.interface;
+        let by_key = last.peers.iter().position(|peer| Some(peer.public_key) == own.public_key);
+        let last = match by_key {
+            Some(_) => last.clone().for_block(by_key),
+            None => last.for_addresses(&own.address),
+        };
+        last.interface.listen_port == own.listen_port
+    }
+
     /// Refuses a new overlay address that is a real address of this machine. With the machines'
     /// real addresses in the file, the firewall would cut them off from each other.
     pub(crate) fn refuse_real_address(&self, config: &Config) -> Result<(), Errors> {
