@@ -6,8 +6,8 @@
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
 
-    - name: Test the reload
-      ansible.builtin.import_tasks: ../shared/tasks/reloaded.yml
+    - name: Test that nothing has reloaded firewalld
+      ansible.builtin.import_tasks: ../shared/tasks/not_reloaded.yml
 
     - name: Alertmanager starts at boot, and the proxy does not
       ansible.builtin.command: systemctl is-enabled prometheus-alertmanager proxy # noqa: command-instead-of-module

@@ -26,6 +26,11 @@
     - name: Prepare the machine
       ansible.builtin.import_tasks: ../shared/tasks/image.yml
 
+    # Docker itself reloads firewalld at its first start.
+    - name: Open the other service's port again
+      ansible.builtin.command: firewall-cmd --add-port=8000/tcp
+      changed_when: true
+
     - name: Write a start script with a wrong path
       ansible.builtin.copy:
         dest: /etc/alertmanager/start.sh
@@ -53,5 +58,5 @@
       delegate_to: machine1.example.org
       changed_when: false
 
-    - name: Test the reload
-      ansible.builtin.import_tasks: ../shared/tasks/reloaded.yml
+    - name: Test that nothing has reloaded firewalld
+      ansible.builtin.import_tasks: ../shared/tasks/not_reloaded.yml

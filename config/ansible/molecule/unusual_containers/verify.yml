@@ -20,6 +20,6 @@
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
 
-    - name: Nothing has reloaded firewalld, since no member is on the host's network
+    - name: Nothing has reloaded firewalld
       ansible.builtin.command: firewall-cmd --query-port=9100/tcp
       changed_when: false

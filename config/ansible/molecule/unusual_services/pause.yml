@@ -25,5 +25,5 @@
       ansible.builtin.assert:
         that: "'Pause until Prometheus' in run.stdout_lines | select('match', 'TASK') | list | last"
 
-    - name: Test the reload
-      ansible.builtin.import_tasks: ../shared/tasks/reloaded.yml
+    - name: Test that nothing has reloaded firewalld
+      ansible.builtin.import_tasks: ../shared/tasks/not_reloaded.yml
