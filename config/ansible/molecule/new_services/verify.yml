@@ -16,7 +16,7 @@
         groups: alertmanager
         hushwire_address: 10.99.0.3
 
-- name: Add a machine, with a task that restarts every member as Prometheus's role does
+- name: Add a machine, with a task that uses facts and restarts every member, as Prometheus's role does
   hosts: alertmanager
   gather_facts: false
   any_errors_fatal: true
@@ -29,6 +29,7 @@
           - (?s)- name. Run the container.*?\n\n
           - !unsafe >-
             - shell: echo 'ARGS="--cluster.listen-address={{ hushwire_alertmanager_cluster["listen-address"] }}
+            --web.external-url=http://{{ ansible_facts.hostname }}:9093
             --cluster.peer={{ hushwire_alertmanager_cluster.peers | join(" --cluster.peer=") }}"'
             >/etc/default/prometheus-alertmanager && systemctl restart prometheus-alertmanager\n\n
         restarts: [1, 2, 3]

@@ -13,6 +13,10 @@
   ansible.builtin.meta: end_host
   when: _hushwire_ping is unreachable
 
+# The play cannot gather them, because an offline machine would end the run.
+- name: Gather the facts that your own tasks may use, also those of other machines
+  ansible.builtin.setup:
+
 - name: Install hushwire
   ansible.builtin.import_tasks: install.yml
 

@@ -1,5 +1,8 @@
 ---
 # Step 1 of rollback.yml, for all machines at once. It restarts no Alertmanager.
+- name: Gather the facts that your old tasks may use
+  ansible.builtin.setup:
+
 - name: Check Python
   ansible.builtin.import_tasks: python.yml
   when: _hushwire_has_alertmanager
