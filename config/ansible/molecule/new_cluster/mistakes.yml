@@ -10,6 +10,12 @@
         inventory: {vars: {hushwire_container: misspelled}}
         fails_with: docker:misspelled does not run, but
 
+    - name: Reach a machine through a forwarded port, without an endpoint
+      ansible.builtin.import_tasks: ../shared/tasks/run.yml
+      vars:
+        inventory: {hosts: {machine1.example.org: {ansible_host: 127.0.0.1, ansible_ssh_extra_args: -o HostName=192.0.2.1}}}
+        fails_with: Set its hushwire_endpoint
+
     - name: Drop strict from the inventory
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:

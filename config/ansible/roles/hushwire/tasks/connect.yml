@@ -127,14 +127,15 @@
   when: _hushwire_image is not skipped and _hushwire_image.rc == 0
 
 - name: Require that the live cluster answers through the tunnels
-  ansible.builtin.command: hushwire wait --joined --timeout 60
+  ansible.builtin.shell: hushwire wait --joined --timeout 60 {{ _hushwire_or_name_endpoint }} # noqa: command-instead-of-shell
   changed_when: false
   when:
     - _hushwire_plan.moving != [] and inventory_hostname in _hushwire_plan.running
     - _hushwire_plan.running | length > 1 or _hushwire_report.member.state == 'outside'
 
 - name: Require that a member without a cluster reaches the other machines
-  ansible.builtin.command: hushwire wait --peers {{ _hushwire_order | length - 1 }} --timeout 60
+  ansible.builtin.shell: >- # noqa: command-instead-of-shell
+    hushwire wait --peers {{ _hushwire_order | length - 1 }} --timeout 60 {{ _hushwire_or_name_endpoint }}
   changed_when: false
   when: _hushwire_report.member.state == 'alone'
 

@@ -1,4 +1,14 @@
 ---
+- name: Require an endpoint for a machine that ssh reaches through a forwarded port
+  ansible.builtin.fail:
+    msg: >-
+      The other machines cannot reach this one at {{ host }}. Set its hushwire_endpoint in the inventory
+      to a HOST:PORT at which they do, such as 192.0.2.1:51820.
+  vars:
+    host: "{{ hostvars[inventory_hostname].ansible_host | default(inventory_hostname) }}"
+  when: hushwire_endpoint is undefined and host is match('(127(\.[0-9]+){3}|::1)$')
+  any_errors_fatal: true
+
 - name: Make a private key, which stays on the machine
   ansible.builtin.command:
     cmd: hushwire genkey --out /etc/hushwire/private.key

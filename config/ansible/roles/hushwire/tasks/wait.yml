@@ -41,7 +41,7 @@
       when: _hushwire_report.member.state != 'overlay'
 
     - name: Wait until it has joined the other members
-      ansible.builtin.command: hushwire wait --joined --timeout 60
+      ansible.builtin.shell: hushwire wait --joined --timeout 60 {{ _hushwire_or_name_endpoint }} # noqa: command-instead-of-shell
       changed_when: false
       when: >-
         inventory_hostname != _hushwire_order[0] or _hushwire_plan.running | difference([inventory_hostname]) != []

@@ -6,6 +6,10 @@ _hushwire_file: "{{ hushwire_package if '://' in hushwire_package else '/var/cac
 _hushwire_has_file: "{{ not (ansible_check_mode and _hushwire_copy is changed) }}"
 # False in check mode for a new machine, which has neither hushwire nor a key.
 _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
+# Ends a shell command that needs the tunnels. The default endpoint is ansible_host, which only ssh may know.
+_hushwire_or_name_endpoint: >-
+  || { echo "If a machine cannot be reached, open its UDP port, or set its hushwire_endpoint in the inventory
+  to a HOST:PORT at which the other machines reach it." >&2; exit 1; }
 
 # For the steps of playbook.yml and rollback.yml.
 _hushwire_has_alertmanager: "{{ hushwire_alertmanager | default(true) | string | lower != 'false' }}"
