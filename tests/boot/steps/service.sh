@@ -15,7 +15,7 @@ host_firewalls() {
   on systemctl start firewalld || fail 'firewalld does not start'
   add_rules_of_guide firewalld
   succeeds sh -ec "$(guide_block block:firewalld-reload)"
-  host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0
+  host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0+
   on systemctl stop firewalld
   purge
 }
