@@ -123,6 +123,35 @@ firewall_without_hushwire() {
   no_plaintext
 }
 
+# With an invalid file and no last good copy, our unit blocks the file's addresses, and then fails.
+own_nftables() {
+  local verb
+  install_package
+  on hushwire init machine1.example.org --address 10.99.0.1 2>/dev/null >"$work/first"
+  { cat "$work/first" && echo mistake; } >"$tree/etc/hushwire/hushwire.toml"
+  if on systemctl restart hushwire-firewall 2>/dev/null; then fail 'our unit accepts an invalid file'; fi
+  for verb in start reload restart stop; do
+    succeeds systemctl "$verb" nftables
+    until_true 10 has_rule 10.99.0.1 || fail "no table after systemctl $verb nftables"
+  done
+
+  # A site's own unit often has no ExecReload=.
+  printf '%s\n' '[Service]' Type=oneshot RemainAfterExit=yes 'ExecStart=/usr/sbin/nft -f /etc/site.nft' \
+    'ExecStop=/usr/sbin/nft flush ruleset' >"$tree$UNITS/nftables.service"
+  echo 'table inet old {}' >"$tree/etc/site.nft"
+  succeeds systemctl daemon-reload
+  succeeds systemctl start nftables
+  echo 'table inet edited {}' >"$tree/etc/site.nft"
+  succeeds systemctl reload-or-restart nftables
+  until_true 10 has_rule 'table inet edited' || fail "reload-or-restart has not loaded the site's rules"
+  until_true 10 has_rule 10.99.0.1 || fail 'no table after reload-or-restart'
+}
+
+# has_rule TEXT
+has_rule() {
+  on nft list ruleset | grep --fixed-strings "$1"
+}
+
 # systemd breaks an ordering cycle by deleting a job at random, so a boot would fail only by chance. This machine has
 # every order of ours: the package's, those of `attach`, and the examples'.
 boot_order() {
