@@ -194,7 +194,7 @@ fn invalid_interface_name_is_reported_as_an_argument() {
 /// The text that `init` prints above the `[[peer]]` block.
 const FILTER: &str = "\
 # Shared by all machines: the traffic allowed between them, and the overlay
-# subnet. The firewall blocks this subnet outside the tunnel.
+# subnet. The firewall blocks gossip to this subnet outside the tunnel.
 [filter]
 allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]
 network = [\"10.99.0.0/24\", \"fd99::/64\"]

@@ -412,7 +412,7 @@ fn filter(arguments: &InitArgs) -> String {
     let strict = strict.unwrap_or_default();
     format!(
         "# Shared by all machines: the traffic allowed between them, and the overlay\n\
-         # subnet. The firewall blocks this subnet outside the tunnel.\n\
+         # subnet. The firewall blocks gossip to this subnet outside the tunnel.\n\
          [filter]\n\
          allow = [\"tcp/9094\", \"udp/9094\", \"icmp\"]\n\
          {line}{strict}\n"

@@ -18,7 +18,7 @@ argument_specs:
         required: true
       hushwire_network:
         description:
-          - Network of all overlay addresses, such as C(10.99.0.0/24). The firewall blocks it outside the tunnel.
+          - Network of all overlay addresses, such as C(10.99.0.0/24). The firewall blocks gossip to it outside the tunnel.
       hushwire_endpoint:
         description:
           - Name or address, and UDP port, at which the other machines reach this one.
