@@ -14,7 +14,6 @@ argument_specs:
       hushwire_address:
         description:
           - A new address for this machine's end of the tunnel, from a subnet that your network does not use.
-          - Never give the machine's real address. hushwire would block all traffic between the machines, also ssh.
         required: true
       hushwire_network:
         description:
