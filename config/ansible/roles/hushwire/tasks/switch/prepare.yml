@@ -20,7 +20,7 @@
 - name: Wait for the tunnels
   ansible.builtin.shell: >-
     test -e /etc/systemd/system/hushwire.service.d/container.conf ||
-    hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60
+    hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60 {{ _hushwire_or_name_endpoint }}
   changed_when: false
   when: _hushwire_outside != [] or _hushwire_members | selectattr('needs_interface') | list != []
 
