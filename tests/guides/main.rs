@@ -10,6 +10,7 @@ mod installer;
 mod manual;
 #[path = "../support/manual.rs"]
 mod manual_pages;
+mod overwrite;
 mod paste;
 mod readme;
 mod shell;
