@@ -36,3 +36,13 @@ fn export_of_silences_keeps_the_earlier_ones() {
         assert!(run(&directory, "grep -q first silences* && grep -q second silences*"), "{name}");
     }
 }
+
+#[test]
+fn reservation_of_the_port_keeps_the_other_ports() {
+    let directory = TempDir::new().unwrap();
+    let commands = block("block:run-reserve-port").replace("/etc/sysctl.d/", "");
+    let sysctl = "sysctl() { if [ $1 = -n ]; then echo 8000,30000-32767; else cp $2 loaded; fi; }";
+    assert!(run(&directory, &format!("{sysctl}\n{commands}")));
+    let loaded = fs::read_to_string(directory.path().join("loaded")).unwrap();
+    assert_eq!(loaded, "net.ipv4.ip_local_reserved_ports = 51820,8000,30000-32767\n");
+}
