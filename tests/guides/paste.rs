@@ -15,14 +15,13 @@ use tempfile::TempDir;
 
 use crate::guides::{self, ROOT};
 
-const PAGES: [&str; 7] = [
+const PAGES: [&str; 6] = [
     "kubernetes/README",
     "kubernetes/gitops",
     "kubernetes/migration",
     "kubernetes/operations",
     "kubernetes/setups",
     "kubernetes/sites",
-    "upgrading",
 ];
 
 /// The beginnings of the calls that need no names. They only read, or change only Helm's settings.
