@@ -61,7 +61,7 @@
   any_errors_fatal: true
   tasks:
     # Fails if a member still runs outside the overlay. Otherwise adds `strict` to the shared file, and reloads
-    # hushwire. No later run removes it. Without hushwire_strict in the inventory, it stays off.
+    # hushwire. No later run removes it. Without hushwire_strict, hushwire turns it on by itself after a minute.
     - name: Turn strict on
       ansible.builtin.import_role:
         name: hushwire

@@ -5,7 +5,7 @@
   become: true
   any_errors_fatal: true
   tasks:
-    # Deletes `strict` from the shared file, and reloads hushwire. Before a quick restart, it exports the silences.
+    # Writes `strict = false` into the shared file, and reloads hushwire. Before a quick restart, it exports the silences.
     - name: Turn strict off
       ansible.builtin.import_role:
         name: hushwire

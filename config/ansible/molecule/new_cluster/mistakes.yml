@@ -19,8 +19,8 @@
     - name: Drop strict from the inventory
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:
-        inventory: {vars: {hushwire_strict: false}}
-        fails_with: no run removes it
+        inventory: {vars: {hushwire_strict: ""}}
+        fails_with: this run would drop it
 
     - name: Make a preshared key on only one machine
       ansible.builtin.command: hushwire genpsk --out /etc/hushwire/cluster.psk

@@ -5,7 +5,7 @@ hushwire_config: |
   [filter]
   allow = ["tcp/9094", "udp/9094", "icmp"]
   {{ 'network = "' ~ hushwire_network ~ '"' if hushwire_network is defined else '' }}
-hushwire_strict: false
+hushwire_strict: ""
 hushwire_switch: false
 hushwire_unit: prometheus-alertmanager
 hushwire_container: ""

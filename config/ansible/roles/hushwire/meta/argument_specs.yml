@@ -56,10 +56,10 @@ argument_specs:
       hushwire_strict:
         description:
           - User who runs Alertmanager, by name or uid, or a list of users. It becomes C(strict) in the C([filter]) section.
-          - C(0) is root's uid. C(false) leaves it off.
+          - C(0) is root's uid. If it is empty, hushwire turns C(strict) on by itself. C(false) turns it off.
           - While a member runs outside the overlay, the role does not add it, because it would cut a live cluster.
         type: raw
-        default: false
+        default: ""
       hushwire_unit:
         description: Systemd service of Alertmanager.
         default: prometheus-alertmanager

@@ -53,7 +53,7 @@
     # A member that has just started may not hold the alerts yet, so its pause comes before any other restart.
     young: "{{ members | selectattr('host', 'in', overlay)
       | selectattr('member.age_seconds', '<', alert_resend_seconds | default(130) | int) | map(attribute='host') | list }}"
-    has_strict: "{{ _hushwire_reports | selectattr('strict.in_force') | list != [] }}"
+    has_strict: "{{ _hushwire_reports | selectattr('strict.in_force') | list != [] and not _hushwire_disables_strict | bool }}"
     # The last member of a live cluster is alone too, and may hold the only copy of the silences.
     last: "{{ members | selectattr('member.awaits_peers') | map(attribute='host') | list }}"
     moving: "{{ [outside, last if last | length == 1 and not has_strict else []] | flatten }}"
@@ -61,16 +61,15 @@
 - name: Refuse to remove strict
   ansible.builtin.fail:
     msg: >-
-      strict is on here, and no run removes it. Set hushwire_strict. To turn it off, first delete its line in
-      /etc/hushwire/hushwire.toml on each machine, and run `systemctl reload-or-restart hushwire`.
-  when: _hushwire_report.strict.in_force and not _hushwire_report.strict.configured
+      strict is on here, and this run would drop it. Set hushwire_strict to Alertmanager's user.
+      To turn it off, set it to false, and delete that again once all members have moved to the overlay.
+  when: _hushwire_plan.has_strict and _hushwire_report.strict.in_force and not _hushwire_report.strict.configured
 
 - name: Refuse to cut a live cluster
   ansible.builtin.fail:
     msg: >-
       This member is in a live cluster outside the overlay, but strict is already on. Stop it, and repeat the run.
-      If no member has moved yet, instead delete the line with strict in /etc/hushwire/hushwire.toml on each machine,
-      and run `systemctl reload-or-restart hushwire`.
+      If no member has moved yet, instead set hushwire_strict to false, and undo that once all members have moved.
   when: _hushwire_plan.has_strict and inventory_hostname in _hushwire_plan.moving
 
 - name: Refuse a cluster that is split already

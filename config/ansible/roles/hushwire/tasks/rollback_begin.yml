@@ -82,6 +82,18 @@
     path: /etc/hushwire/hushwire.toml
     regexp: '^ *strict *= *(\[[^]]*])?.*\n'
 
+- name: Add a filter that allows everything, if the file has none
+  ansible.builtin.replace:
+    path: /etc/hushwire/hushwire.toml
+    regexp: '(?s)\A(?!.*^ *\[filter])(.*)'
+    replace: '\1\n[filter]\nallow = ["all"]\n'
+
+- name: Keep strict from turning itself on
+  ansible.builtin.replace:
+    path: /etc/hushwire/hushwire.toml
+    regexp: '^( *\[filter].*)'
+    replace: '\1\nstrict = false'
+
 # `hushwire wait --joined` reaches the member only through the interface in its container. Without --force, `attach` may not
 # recognize Alertmanager in a stopped container that has its old start script again.
 - name: Attach the container again, if an earlier run has detached it

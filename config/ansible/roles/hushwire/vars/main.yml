@@ -22,6 +22,9 @@ _hushwire_peers_outside: "{{ _hushwire_reports | map(attribute='member.peers_out
 _hushwire_order: "{{ _hushwire_plan.starting + _hushwire_plan.running }}"
 # The members of this machine's overlay that step 2 takes.
 _hushwire_cluster_hosts: "{{ groups.hushwire_members | select('in', groups[hushwire_group]) | list }}"
+_hushwire_disables_strict: "{{ hushwire_strict | string | lower == 'false' }}"
+# 0 is root's uid.
+_hushwire_sets_strict: "{{ (hushwire_strict is truthy or hushwire_strict | string == '0') and not _hushwire_disables_strict | bool }}"
 
 # The rest is for tasks/switch/ and rollback.yml. This is the member of this machine, for the module in library/.
 _hushwire_arguments:
@@ -32,7 +35,7 @@ _hushwire_arguments:
   address: "{{ hushwire_address }}"
   flags: "{{ hushwire_alertmanager_flags | default('') }}"
 # Whether tasks/switch/main.yml needs that module.
-_hushwire_observes: "{{ hushwire_switch | bool or hushwire_strict is truthy or hushwire_strict | string == '0' }}"
+_hushwire_observes: "{{ hushwire_switch | bool or _hushwire_sets_strict | bool }}"
 # A failed request prints its URL, so the user and the password go into a header instead.
 _hushwire_url: "{{ hushwire_alertmanager_url | default('') | regex_replace('^(\\w+://)?.*@', '\\1') }}"
 _hushwire_api: "{{ _hushwire_url or _hushwire_member.url }}/api/v2"
