@@ -213,7 +213,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__detach)
-            opts="-h --no-restart --restore --help"
+            opts="-h --no-restart --restore --force --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0

@@ -57,7 +57,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l watch -d 'Reloa
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -l sidecar -d 'Run in Alertmanager\'s own network namespace, such as a pod'
 complete -c hushwire -n "__fish_hushwire_using_subcommand up" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l remove -d 'Remove the tables of all interfaces'
+complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -l remove -d 'Remove the tables of all interfaces, and turn off a strict that has turned itself on'
 complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l member -d 'With --json: Alertmanager\'s service, or docker:NAME [default: the only Alertmanager here]' -r
@@ -91,7 +91,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l name -d 'The 
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l address -d 'A new address for the tunnel, from a subnet that your network does not use; may be repeated' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l endpoint -d 'An endpoint to use instead of HOST; may be repeated. It is UDP, unless `tcp:` precedes it. Behind NAT, give --name and neither HOST nor an endpoint' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out for a live cluster, until all members have moved' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l strict -d 'Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out for a live cluster, where strict turns itself on once all members have moved' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -l block-only -d 'Print no `[filter]`, because the configuration file has one'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand alertmanager-flags" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
@@ -123,6 +123,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l json -d 'Pr
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l restore -d 'Use the service\'s own cluster flags again, which may mean plaintext gossip'
+complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l force -d 'With --restore, go ahead although strict is in force'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l address -d 'The overlay address of the first replica; the others count up from it' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l udp-only -d 'Add no TCP fallback, for a load balancer that cannot mix UDP and TCP'

@@ -386,6 +386,7 @@ mod tests {
             peers: Vec::new(),
             name: None,
             is_strict: false,
+            latch: None,
         };
         for (given, advertised) in [
             ("", None),

@@ -97,6 +97,7 @@ impl Confinement {
             foreign: others.filter(is_outside).map(ip).collect(),
             blocks_tls: member.is_none() && expects_member && outside.any(replaces_member),
             users,
+            is_dry_run: false,
         })
     }
 
@@ -157,7 +158,8 @@ impl Confinement {
 pub(crate) fn in_own_namespace(config: &Config, shares_netns: bool) -> Strict {
     match config.strict {
         Strict::Off => Strict::Off,
-        Strict::Users(_) if !shares_netns => config.strict.clone(),
+        // A sidecar may have the host's network, so a latch applies only to its user.
+        Strict::Users(_) if !shares_netns || config.latch.is_some() => config.strict.clone(),
         _ if is_interface_in_other_netns(config) => Strict::Off,
         _ => Strict::Namespace,
     }

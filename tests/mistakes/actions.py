@@ -214,10 +214,10 @@ class Host:
         """Checks the cluster around a deploy. For a unit, `attach` and `detach` do that."""
         return self.do(JOINED) if self.kind in CONTAINERS else []
 
-    def restore(self) -> list[Line]:
+    def restore(self, options: str = "") -> list[Line]:
         """Gives Alertmanager its own cluster flags back."""
         is_container = self.kind in CONTAINERS
-        lines = self.container(None) if is_container else self.do(f"hushwire detach {self.unit} --restore")
+        lines = self.container(None) if is_container else self.do(f"hushwire detach {self.unit} --restore {options}".strip())
         return beginning(lines, State.NO_LAUNCHER)
 
 
@@ -238,7 +238,7 @@ def on_each(hosts: list[Host], lines: Callable[[Host], list[Line]]) -> list[Line
 COPY = f"cat /srv/parts/* >{FILE}"
 INSTALL = "dpkg --install /srv/hushwire.deb"
 STRICT_ON = r"""sed -i '/^strict/d; /^\[filter/a strict = ["prometheus", 65534]' /srv/parts/filter"""
-STRICT_OFF = "sed -i /^strict/d /srv/parts/filter"
+STRICT_OFF = r"sed -i '/^strict/d; /^\[filter/a strict = false' /srv/parts/filter"
 UNBLOCK_USER = "nft delete table inet users; true"
 
 
@@ -482,7 +482,7 @@ def uninstall(host: Host, _: list[Host]) -> list[Line]:
 
 
 def without_launcher(host: Host, _: list[Host]) -> list[Line]:
-    return host.restore() + [PAUSE] + host.move()
+    return host.restore("--force") + [PAUSE] + host.move()
 
 
 def wrong_command(command: str) -> "Script":

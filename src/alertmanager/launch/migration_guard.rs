@@ -12,6 +12,7 @@ use super::wrapper::Invocation;
 use crate::alertmanager::flags::{ADVERTISE, Flags, Migration};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::membership::Membership;
+use crate::health::strict::TURN_OFF;
 
 /// How long to wait for a member's response. This leaves the kernel time to retransmit a SYN that
 /// the tunnel's first handshake has delayed.
@@ -78,8 +79,7 @@ pub(super) fn check_settings(
     // `strict` rules out only step 1. At step 2, the members gossip through the tunnel, and a
     // refusal would restore the old flags, whose gossip `strict` blocks.
     if step == Migration::Listen && membership.is_strict {
-        let fix = "remove strict from your copy of the configuration; then copy the file to all machines, and reload";
-        return Some(Refusal::new("strict blocks the gossip of the old cluster", fix));
+        return Some(Refusal::new("strict blocks the gossip of the old cluster", TURN_OFF));
     }
     None
 }

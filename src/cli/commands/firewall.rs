@@ -33,7 +33,7 @@ Exit codes:
   2  the configuration has errors, and there is no last good one"
 )]
 pub(crate) struct FirewallArgs {
-    /// Remove the tables of all interfaces
+    /// Remove the tables of all interfaces, and turn off a strict that has turned itself on
     #[arg(long)]
     pub(crate) remove: bool,
     #[command(flatten)]
@@ -47,6 +47,10 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     if arguments.remove {
+        let state = LastKnownGood::of(path, environment.state_directory.as_deref());
+        state
+            .delete_latch()
+            .map_err(|error| Failure::failed(format_args!("cannot turn strict off: {error}")))?;
         let removed = firewall::remove(path).map_err(Failure::failed)?;
         let tables =
             if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
@@ -75,7 +79,7 @@ pub(super) fn install(
     {
         remark(format_args!("hushwire: {error}"));
     }
-    let config = config?;
+    let config = last_known_good.with_latch(config?);
 
     let outcome = match firewall::install(&config, &last_known_good).map_err(Failure::failed)? {
         Installed::Now => "installed",

@@ -77,7 +77,7 @@ pub(crate) struct InitArgs {
     #[command(flatten)]
     pub(crate) file: ConfigFile,
     /// Block gossip outside the tunnel for this user, who runs Alertmanager. Leave it out
-    /// for a live cluster, until all members have moved
+    /// for a live cluster, where strict turns itself on once all members have moved
     #[arg(long, value_name = "USER", value_parser = config::strict::user)]
     #[arg(conflicts_with = "block_only")]
     pub(crate) strict: Option<String>,

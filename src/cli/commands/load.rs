@@ -9,6 +9,7 @@ use super::Environment;
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Document, Errors, ServiceUser, loader};
 use crate::deployment::Deployment;
+use crate::process::LastKnownGood;
 use crate::process::unit::Unit;
 
 /// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the
@@ -18,7 +19,10 @@ pub(super) fn parse(
     environment: &Environment,
     deployment: &Deployment,
 ) -> Result<(Config, Keys), Errors> {
-    loader::parse(document, &key_sources(document.path(), environment, deployment), deployment)
+    let path = document.path();
+    let (config, keys) =
+        loader::parse(document, &key_sources(path, environment, deployment), deployment)?;
+    Ok((LastKnownGood::of(path, environment.state_directory.as_deref()).with_latch(config), keys))
 }
 
 /// Like [`parse`], but falls back to the keys next to the configuration. Alertmanager may need its

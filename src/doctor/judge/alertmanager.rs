@@ -113,12 +113,7 @@ impl Section<'_> {
         }
         checks.extend(members::checks(facts, config, seen, member));
 
-        // `strict` would cut off a member that has not migrated. So propose it only if we can rule
-        // out such a member, which needs the member list of a local member that is in the cluster.
-        let may_propose_strict = member.member_list.is_some()
-            && !self.runs_alone()
-            && !seen.alertmanager.strays.iter().any(|stray| stray.may_be_live());
-        checks.extend(strays::strict(facts, &seen.alertmanager.strict, may_propose_strict));
+        checks.extend(strays::strict(facts, &seen.alertmanager.strict));
 
         checks.extend(listening.has_launcher_mismatch.then(launcher_mismatch));
         checks.extend(paging::checks(config, member, listening));

@@ -21,7 +21,7 @@ use super::nftables::{
     ACCEPT, DPORT, DROP, Field, L4PROTO, LOOPBACK, OIF, OIFGROUP, RETURN, SADDR, SPORT, Table,
     counter, goto, is, jump,
 };
-use super::strict::{self, StrictRules};
+use super::strict::StrictRules;
 
 /// The inputs of the rules for outgoing gossip.
 pub(crate) struct Egress<'a> {
@@ -64,8 +64,8 @@ impl Egress<'_> {
         for (protocol, field) in [(TCP, DPORT), (TCP, SPORT), (UDP, DPORT), (UDP, SPORT)] {
             table.rule(&[self.has_gossip_port(protocol, field)], jump("outside"));
         }
-        if self.strict_rules.is_some() {
-            table.rule(&[], goto(strict::OUTGOING_CHAIN));
+        if let Some(strict_rules) = self.strict_rules {
+            table.rule(&[], goto(strict_rules.outgoing_chain()));
         }
     }
 

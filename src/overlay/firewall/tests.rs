@@ -97,6 +97,7 @@ fn table_with_strict_needs_no_optional_feature() {
         run("ip link set lo up");
         let users = strict::Users::Only([7].into());
         let confined = StrictRules {
+            is_dry_run: false,
             users: users.clone(),
             exposed: BTreeSet::new(),
             foreign: BTreeSet::new(),

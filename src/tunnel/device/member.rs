@@ -55,7 +55,7 @@ impl Device {
         self.has_dialed |= matches!(step, Some(TcpHandshakeStep::Syn(_)));
         if is_gossip && headers.ports.map(|(source, _)| source) == self.gossip_port() {
             self.member.datagram_sent(now, headers.payload(packet));
-            self.probes.gossip_sent(id);
+            self.probes.gossip_sent(now, id);
         }
 
         if let Some(port) = self.gossip_port()

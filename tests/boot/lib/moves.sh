@@ -45,14 +45,10 @@ deploy_and_join() {
   type_in "$(guide_block block:docker-joined)"
 }
 
-# Step 5. The last member has moved, so no payload may use the gossip port any more.
-add_strict() {
-  local line
+# The last member has moved, so no payload may use the gossip port any more.
+finish_container_migration() {
   reset_capture
-  line=$(guide_block block:docker-strict | sed -n 's/^+//p')
-  on_each waits_for_offer "$line"
-  sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
-  roll_out block:reload
+  strict_comes_on
 }
 
 check_docker_cluster() {

@@ -47,11 +47,11 @@ restart_in_order() {
   done
 }
 
-# Checks the cluster, and turns on strict. From here on, no payload may use the gossip port.
+# Checks the cluster, and waits for strict. From here on, no payload may use the gossip port.
 finish_quick_restart() {
   reset_capture
   type_on_each block:docker-check
-  add_offered_strict
+  finish_migration
 }
 
 # there_and_back BLOCK PREPARE RESTORE: starts at the check of the tunnels, and restarts with that block. One function
@@ -63,7 +63,7 @@ there_and_back() {
   finish_quick_restart
   stays_encrypted
 
-  remove_strict
+  turn_strict_off
   prepare_members "$3"
   quick_restart restart_members "$1"
   on_each lists_old_members

@@ -33,20 +33,9 @@ passes_doctor() {
   ! grep '✗' "$work/said" || fail "doctor: $(<"$work/said")"
 }
 
-add_offered_strict() {
-  local line
+finish_migration() {
   passes_doctor
-  line=$(grep --max-count 1 --only-matching 'strict = .*' "$work/said") || fail 'doctor does not offer strict'
-  sed -i "/^\[filter\]/a $line" "$work/hushwire.toml"
-  roll_out block:reload
-  passes_doctor
-  ! grep 'strict =' "$work/said" || fail 'strict is not in force'
-}
-
-remove_strict() {
-  expects_plaintext=true
-  sed -i '/^strict/d' "$work/hushwire.toml"
-  roll_out block:reload
+  strict_comes_on
 }
 
 restore_members() {

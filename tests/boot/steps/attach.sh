@@ -50,9 +50,9 @@ flagless_unit() {
   # A member without cluster flags gets Alertmanager's default back, and keeps it. No peer must learn of it.
   succeeds systemctl stop hushwire
   # Without flags, Alertmanager needs a private address.
-  refuses 'does not stay up It was rolled back' hushwire detach "$DEBIAN" --restore
+  refuses 'does not stay up It was rolled back' hushwire detach "$DEBIAN" --restore --force
   succeeds ip address add 10.1.0.2/32 dev eth0
-  succeeds hushwire detach "$DEBIAN" --restore
+  succeeds hushwire detach "$DEBIAN" --restore --force
   listens '*:9094'
   succeeds dpkg --remove hushwire
   restart "$DEBIAN"
@@ -88,7 +88,7 @@ round_trip() {
   succeeds hushwire detach "$1"
   listens ''
   has_argument "$1" "$2"
-  succeeds hushwire detach "$1" --restore
+  succeeds hushwire detach "$1" --restore --force
   listens 127.0.0.1:9094
   forget "$1"
 }
@@ -471,7 +471,7 @@ old_members() {
   # This host has no strict.
   expects_plaintext=true
   kill "$peer" && wait "$peer"
-  succeeds hushwire detach restored --restore
+  succeeds hushwire detach restored --restore --force
   said 'strict is still in force'
   # shellcheck disable=SC2086
   prometheus-alertmanager --config.file="$work/alertmanager.yml" --storage.path="$work/peer/data" $old \

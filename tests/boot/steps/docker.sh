@@ -135,7 +135,7 @@ docker_live_cluster() {
   # the same turn to page as machine1.
   on_each counts_members 2
   use_machine 2 && move_project_as_printed
-  add_strict
+  finish_container_migration
   check_docker_cluster
   use_machine 2 && is_healthy block:healthy-summary
 
@@ -152,7 +152,7 @@ compose_live_cluster() {
   with_live_projects
   attach_live_containers
   on_each move_project
-  add_strict
+  finish_container_migration
   check_docker_cluster
   on_each is_healthy block:healthy-summary
   silences_survive_replacing_all 'docker compose up --detach'
@@ -161,9 +161,7 @@ compose_live_cluster() {
   refuses 'First deploy the old file on all machines' hushwire detach docker:monitoring/alertmanager
   no_payload
 
-  expects_plaintext=true
-  sed -i '/^strict/d' "$work/hushwire.toml"
-  roll_out block:reload
+  turn_strict_off
   on_each restore_project
   on_each type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
   on_each counts_members 2
@@ -183,7 +181,7 @@ separate_containers() {
   create_keys block:init-first
   type_on_each block:docker-attach
   refuses 'nothing listens on' hushwire wait --joined --timeout 5
-  sed -i "/^\[filter\]/a $(guide_block block:docker-strict | sed -n 's/^+//p')" "$work/hushwire.toml"
+  set_strict 65534
   roll_out block:reload
 
   use_machine 1 && add_launcher_to_project alertmanager

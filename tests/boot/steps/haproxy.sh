@@ -15,10 +15,10 @@ haproxy_cluster() {
   attach_live_containers
   on_each both_advise 'rolling restart' 'quick restart'
   on_each move_proxied
-  # The next function empties the capture.
   no_plaintext
-  add_strict
+  reset_capture
   remove_proxies
+  strict_comes_on
   type_on_each block:docker-check
   on_each is_healthy block:healthy-summary
 
@@ -35,7 +35,9 @@ haproxy_rollback() {
   start_alerts
   attach_live_containers
   on_each move_proxied
-  on_each waits_for_offer 'strict = 65534'
+  strict_comes_on
+  set_strict false
+  roll_out block:reload
   on_each leave_stale_socket
   on_each add_unlink_early
   type_on_each block:haproxy-reload

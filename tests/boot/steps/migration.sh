@@ -126,10 +126,10 @@ opened_listeners() {
   start_tunnels
   on_each type_in "hushwire attach $DEBIAN --migrate listen"
   move_members
-  add_offered_strict
+  finish_migration
   no_payload
 
-  remove_strict
+  turn_strict_off
   on_each type_in "hushwire attach $DEBIAN --migrate listen"
   restore_members
   use_machine 1
@@ -160,15 +160,14 @@ proxied_services() {
   with_live_services 2 open_proxy_flags start_proxy
   start_tunnels
   move_members
-  add_offered_strict
   on_each stop_proxy
-  passes_doctor
+  finish_migration
   # Until now, the members have redialled their old peer through the proxies, which do not encrypt here.
   reset_capture
   stays_encrypted
 
+  turn_strict_off
   on_each start_proxy
-  remove_strict
   restore_members
   type_on 1 block:proxied-service-restart
   said 'joined: machine2'
@@ -188,7 +187,7 @@ compose_migration() {
       type_in 'hushwire wait --cluster --alert-resend --timeout 300'
     done
   done
-  add_strict
+  finish_container_migration
   check_docker_cluster
   stays_encrypted
 }

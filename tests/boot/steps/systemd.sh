@@ -4,7 +4,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The true warning for a live cluster, in a procedure that starts hushwire before it turns `strict` on.
+# The true warning for a live cluster, in a procedure that starts hushwire before `strict` is on.
 readonly OPEN_PORT='gossip port is open outside the overlay'
 # The log messages between the first move and the last.
 readonly MIDWAY='gossiped to a member outside the overlay'
@@ -20,13 +20,50 @@ rolling_restart() {
   ! grep INFO "$work/said" || fail 'the journal lists other lines among the warnings'
   move_members
   shows block:quick-start-attached
+  finish_migration
   type_on_each block:quick-start-doctor
   shows block:quick-start-checked
-  # strict would hide a leak. Alertmanager repeats its state exchange and its joins within this time.
-  sleep 30
-  add_offered_strict
   expected_warnings="$OPEN_PORT|$MIDWAY" prints_no_warning
   stays_encrypted
+}
+
+# The reader takes no step for strict, pauses for longer than its quiet minute, rolls back, and migrates again.
+strict_by_itself() {
+  local pid
+  with_live_services 2 default_flags
+  start_tunnels
+  type_on 1 block:quick-start-attach
+  sleep 100
+  on_each has_no_latch
+  use_machine 1
+  succeeds hushwire status
+  said 'off: it waits for machine2 to move'
+  move_members
+  finish_migration
+
+  pid=$(main_pid "$DEBIAN")
+  refuses 'set `strict = false`' hushwire detach "$DEBIAN" --restore
+  [[ $(main_pid "$DEBIAN") == "$pid" ]] || fail 'the refusal has restarted the member'
+  roll_back
+  nothing_is_lost
+
+  sed -i '/^strict/d' "$work/hushwire.toml"
+  roll_out block:reload
+  move_members
+  finish_migration
+  use_machine 2
+  succeeds hushwire detach "$DEBIAN" --restore --force
+  refuses 'strict blocks its gossip' hushwire wait --joined --timeout 3
+  power_off
+  boot
+  listens '*:9094'
+  on_each add_silence secret
+  sleep 30
+  no_payload
+}
+
+has_no_latch() {
+  ! has_latch || fail "strict has come on too early on machine$machine"
 }
 
 # Debian's package has started each Alertmanager, alone and on all addresses.
@@ -59,7 +96,7 @@ three_members() {
   use_machine 1
   refuses 'on machine2, run `hushwire attach UNIT`' hushwire doctor
   said 'on machine3, run `hushwire attach UNIT`'
-  ! grep 'strict =' "$work/said" || fail 'doctor offers strict midway'
+  said 'strict is off: it waits for machine2 and machine3 to move'
   until_true 30 has_logged 'still in plaintext: machine2 and machine3' || fail 'the log does not name the other machines'
   for number in 1 3; do
     use_machine "$number"
@@ -70,7 +107,7 @@ three_members() {
 
   move_members
   said 'is already attached'
-  add_offered_strict
+  finish_migration
   stays_encrypted
 }
 
@@ -83,11 +120,11 @@ blocked_members() {
   start_two_tunnels
   add_third_machine block:quick-start-start
   move_members
-  add_offered_strict
+  finish_migration
 
   for number in 2 3; do
     use_machine "$number"
-    succeeds hushwire detach "$DEBIAN" --restore
+    succeeds hushwire detach "$DEBIAN" --restore --force
     refuses 'strict blocks its gossip' hushwire wait --joined --timeout 3
   done
   for number in 2 3; do
@@ -108,7 +145,7 @@ blocked_tunnel() {
   refuses_to_move 'the tunnel to machine2 is down'
   nft delete table ip between
   move_members
-  add_offered_strict
+  finish_migration
   roll_back
   nothing_is_lost
 }
@@ -139,7 +176,7 @@ flagless_first() {
   is_rolled_back 1
   move_members
   shows block:quick-start-attached
-  add_offered_strict
+  finish_migration
   stays_encrypted
 }
 
@@ -150,7 +187,7 @@ flagless_last() {
   type_on 1 block:quick-start-attach
   is_rolled_back 2
   move_members
-  add_offered_strict
+  finish_migration
   stays_encrypted
 }
 
@@ -209,7 +246,7 @@ other_port() {
   sed -i -e "/^\[filter\]/{r $work/changed" -e 'd}; /^allow = /d' "$work/hushwire.toml"
   roll_out block:reload
   move_members
-  add_offered_strict
+  finish_migration
   roll_back
   nothing_is_lost
 }
@@ -236,7 +273,7 @@ repairs_overlay() {
     type_in "$rules"
   done
   move_members
-  add_offered_strict
+  finish_migration
   stays_encrypted
 }
 
@@ -254,7 +291,7 @@ is_rolled_back() {
 
 roll_back() {
   no_payload
-  remove_strict
+  turn_strict_off
   restore_members
 }
 

@@ -6,13 +6,15 @@ readonly KEPT_SYSCTL=/etc/sysctl.d/50-hushwire.conf SCRIPT=/usr/local/bin/start 
 readonly OVERLAY=10.99.0.2:9094 ALL_ADDRESSES='*:9094'
 readonly CONFIG=/etc/hushwire/hushwire.toml
 
-# The file has no `strict`, which would hide a leak. machine2 has the start script.
+# The file turns `strict` off, because it would hide a leak. machine2 has the start script.
 upgrade_of_services() {
   local before
   prometheus=192.0.2.1
   with_two_machines
   on_each succeeds dpkg --install /root/last.deb
   create_keys block:init-first
+  set_strict false
+  on_each copy_shared_file
   use_machine 2
   use_start_script
   on_each start_on_drop_in

@@ -174,14 +174,13 @@ fn password_flag(files: &Scratch) -> String {
 }
 
 #[test]
-fn strict_is_not_offered_without_a_member_list() {
+fn members_are_not_checked_behind_a_password_and_tls() {
     let (lab, files) = (Lab::new(2), Scratch::new("web"));
     let tunnels = Tunnel::start_all(&lab, &identities(2));
     let (password, tls) = (password_flag(&files), crate::rollout::old_cluster::tls_flag(&files));
     let _all = [0, 1].map(|index| start(&tunnels[index], CONFIGURATION, &[&password, &tls]));
     let text = diagnosed(&tunnels[0], "a password and TLS", &["Alertmanager: not checked"]);
     assert_says(&text, "members and version not checked");
-    assert!(!text.contains("no live member is outside"), "{text}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::support::{Scratch, http, random_text, seconds, wait_for};
 
 /// Restarts the second of two members without its flags. Returns true if it gets plaintext.
 fn leaks(strict: &str) -> bool {
+    let is_off = strict.ends_with("false");
     let lab = Lab::new(3);
     let mut identities = Identity::all(3, Family::V4, &[Family::V4]);
     identities[2].extra = "alertmanager = false".into();
@@ -32,8 +33,7 @@ fn leaks(strict: &str) -> bool {
     let strays = || metric(1, "hushwire_dropped_packets_total{reason=\"member_outside_overlay\"}");
     assert_eq!(strays(), Some(0));
     let healthy = crate::support::doctor::diagnosed(&tunnels[0], "healthy", &[]);
-    assert_eq!(healthy.contains("strict = \"root\""), strict.is_empty(), "{healthy}");
-    assert!(!healthy.contains("once all"), "no machine is older: {healthy}");
+    assert_eq!(healthy.contains("strict is off"), is_off, "{healthy}");
 
     let capture = Capture::start(lab.machine(2), "eth0");
     second.restart(&["--cluster.advertise-address=192.0.2.2:9094".into()]);
@@ -49,8 +49,7 @@ fn leaks(strict: &str) -> bool {
                 .filter(|said| said.to_lowercase().contains("member 192.0.2.2:9094"))
         });
         println!("{said}");
-        assert_eq!(said.contains("in plaintext"), strict.is_empty(), "{said}");
-        assert!(!said.contains("no live member is outside"), "{said}");
+        assert_eq!(said.contains("in plaintext"), is_off, "{said}");
     }
     wait_for("a warning in the status", seconds(20), || {
         tunnels[0].said("status").contains("gossiped to a member outside").then_some(())
@@ -63,7 +62,7 @@ fn leaks(strict: &str) -> bool {
 
 #[test]
 fn stray_member_is_named_on_every_machine() {
-    assert!(leaks(""), "the test cannot see plaintext");
+    assert!(leaks("strict = false"), "the test cannot see plaintext");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn encrypted_agrees_with_a_capture_through_a_rolling_restart_and_its_rollback() 
     for (line, words) in [
         ("strict = \"root\"", "yes, and `strict` blocks plaintext"),
         ("strict = 54321", "yes, but `strict` does not cover"),
-        ("", "yes, but `strict` is off"),
+        ("strict = false", "yes, but `strict` is off"),
     ] {
         tunnels[0].write_config(&shared_file(&format!("{GOSSIP_ONLY}{line}"), &identities));
         tunnels[0].reload();

@@ -443,7 +443,9 @@ fn first_deploy_fails_only_with_its_next_step_until_something_is_wrong() {
     host.doctor_says("machine2 ✗");
 
     host.write_file(&shared_file(&format!("{GOSSIP_ONLY}strict = {NOBODY}\n"), &host.identities));
-    host.doctor_says("✗ it gossips outside the overlay, and strict blocks that delete strict");
+    host.doctor_says(
+        "✗ it gossips outside the overlay, and strict blocks that set `strict = false`",
+    );
 }
 
 #[test]

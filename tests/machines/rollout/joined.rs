@@ -46,7 +46,7 @@ fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
         assert_says(&joined(tunnel), "still to move: machine2 and machine3");
     }
     let doctor = doctor_says(&tunnels[0], "on machine3, run `hushwire attach");
-    assert!(!doctor.contains("strict ="), "{doctor}");
+    assert_says(&doctor, "strict is off: it waits for machine2 and machine3 to move");
     wait_for("the log to name the others", seconds(60), || {
         tunnels[0]
             .process()
@@ -59,7 +59,7 @@ fn check_passes_before_and_after_each_move_and_the_rest_is_named() {
     assert_says(&joined(&tunnels[1]), "joined: machine1 and machine3 still to move: machine3");
     members[2].restart_through(&tunnels[2].launcher(&[]), &flags(3));
     assert!(joined(&tunnels[2]).ends_with("\njoined: machine1 and machine2\n"));
-    doctor_says(&tunnels[0], "strict = \"root\"");
+    doctor_says(&tunnels[0], "encrypted: yes");
 }
 
 #[test]

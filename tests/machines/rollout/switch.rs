@@ -197,7 +197,7 @@ impl<'lab> Overlay<'lab> {
     }
 
     fn set_strict(&self, is_on: bool) {
-        let strict = if is_on { "strict = \"root\"" } else { "" };
+        let strict = if is_on { "strict = \"root\"" } else { "strict = false" };
         for tunnel in &self.tunnels {
             tunnel.write_config(&shared_file(&format!("{GOSSIP_ONLY}{strict}"), &self.identities));
             assert!(tunnel.hushwire("reload", &[]).status.success());

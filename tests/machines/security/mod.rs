@@ -6,6 +6,7 @@
 //! - [`closed`]: no gossip leaves in plaintext while hushwire does not run
 //! - [`unlisted`]: nor for members that the file here does not have
 //! - [`strict`]: a member outside the overlay gets no plaintext, and no page is blocked
+//! - [`latch`]: `strict` turns itself on, and off again
 //! - [`rulesets`]: rules of all firewalls are flushed, saved and loaded
 //! - [`keys`]: keys in [`memory`], in outputs, and their rotation
 //! - [`privileges`]: capabilities and file access of each process
@@ -16,6 +17,7 @@ pub(crate) mod attempts;
 mod closed;
 pub(crate) mod crafted;
 mod keys;
+mod latch;
 pub(crate) mod memory;
 mod outsider;
 mod privileges;

@@ -60,7 +60,13 @@ impl Setup {
     /// Turns `strict` on. The test's sockets belong to uid 0.
     fn confine(&mut self, users: Users) -> &mut StrictRules {
         let (exposed, foreign) = (BTreeSet::new(), BTreeSet::new());
-        self.confined.insert(StrictRules { users, exposed, foreign, blocks_tls: false })
+        self.confined.insert(StrictRules {
+            is_dry_run: false,
+            users,
+            exposed,
+            foreign,
+            blocks_tls: false,
+        })
     }
 }
 

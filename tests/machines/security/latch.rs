@@ -1,0 +1,175 @@
+//! `strict` turns itself on in a file that lacks it, and off again for the documented reasons.
+//!
+//! Everything runs as root, so a datagram that root sends to the gossip port outside the overlay
+//! shows whether `strict` is on.
+
+use std::io::ErrorKind;
+use std::thread::sleep;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use crate::support::alertmanager::{Alertmanager, CONFIGURATION, SIGNATURE, members};
+use crate::support::capture::Capture;
+use crate::support::lab::{Family, Lab};
+use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file};
+use crate::support::{Scratch, random_text, seconds, wait_for};
+
+use super::strict::{assert_second_cluster_works, plaintext, second_alertmanager};
+
+fn identities(count: usize) -> Vec<Identity> {
+    Identity::all(count, Family::V4, &[Family::V4])
+}
+
+fn member<'lab>(tunnel: &Tunnel<'lab>) -> Alertmanager<'lab> {
+    Alertmanager::start_through(tunnel.machine(), &tunnel.launcher(&[]), CONFIGURATION, &[])
+}
+
+fn is_blocked(tunnel: &Tunnel<'_>) -> bool {
+    let socket = tunnel.machine().udp("0.0.0.0:0").expect("a free port");
+    let sent = socket.send_to(b"gossip", "192.0.2.77:9094");
+    sent.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
+fn membership(tunnel: &Tunnel<'_>) -> Value {
+    let text = tunnel.machine().run("sh", &["-c", "cat /run/state/*.member"]);
+    serde_json::from_str(&text).expect("JSON")
+}
+
+fn has_latch(tunnel: &Tunnel<'_>) -> bool {
+    membership(tunnel).get("latch").is_some()
+}
+
+/// Starts hushwire on machine1 as if its latch had closed for this uid in an earlier run.
+fn latched<'lab>(lab: &'lab Lab, identities: &[Identity], uid: u32) -> Tunnel<'lab> {
+    let file = shared_file(GOSSIP_ONLY, identities);
+    let mut tunnel = Tunnel::start(lab.machine(1), &identities[0], &file);
+    tunnel.wait_until_attached();
+    tunnel.terminate();
+
+    let mut stored = membership(&tunnel);
+    stored["latch"] = json!({"uid": uid, "in_other_netns": false});
+    let write = "for file in /run/state/*.member; do echo \"$0\" >$file; done";
+    tunnel.machine().run("sh", &["-c", write, &stored.to_string()]);
+    tunnel.restart();
+    tunnel.wait_until_attached();
+    assert!(has_latch(&tunnel));
+    tunnel
+}
+
+#[track_caller]
+fn wait_until_open(tunnel: &Tunnel<'_>) {
+    wait_for("the latch to open", seconds(60), || {
+        (!has_latch(tunnel) && !is_blocked(tunnel)).then_some(())
+    });
+}
+
+#[track_caller]
+fn wait_for_reason(tunnel: &Tunnel<'_>, reason: &str) {
+    for command in ["status", "doctor"] {
+        wait_for(reason, seconds(60), || tunnel.said(command).contains(reason).then_some(()));
+    }
+}
+
+#[test]
+fn latch_closes_after_a_quiet_minute_and_holds_for_a_member_without_the_launcher() {
+    let lab = Lab::new(2);
+    let mut tunnels = Tunnel::start_all_with(&lab, GOSSIP_ONLY, &identities(2));
+    let start = Instant::now();
+    let [first, mut second] = [0, 1].map(|index| member(&tunnels[index]));
+    first.wait_for_members(&members(2, Family::V4), seconds(30));
+    wait_for("both latches", seconds(180), || {
+        sleep(seconds(1));
+        tunnels.iter().all(has_latch).then_some(())
+    });
+    assert!(start.elapsed() >= seconds(60));
+    assert!(tunnels[0].said("check").contains("strict for user 0 (automatic)"));
+
+    // As at boot, only the stored files remain.
+    tunnels[1].terminate();
+    lab.machine(2).run("nft", &["flush ruleset"]);
+    assert!(!is_blocked(&tunnels[1]));
+    assert!(tunnels[1].hushwire("firewall", &[]).status.success());
+    assert!(is_blocked(&tunnels[1]));
+
+    let capture = Capture::start(lab.machine(2), "eth0");
+    second.restart(&plaintext(2, 1, 9094, &["--cluster.peer=10.99.0.1:9094"]));
+    tunnels[1].restart();
+    first.silence(&random_text(2000));
+    second.silence(&random_text(2000));
+    sleep(seconds(15));
+    let captured = capture.stop();
+    assert_eq!(captured.count(SIGNATURE), 0);
+    assert!(captured.datagrams.iter().all(|it| it.destination_port != 9094));
+    assert!(tunnels.iter().all(has_latch));
+}
+
+#[test]
+fn latch_stays_open_for_a_member_that_is_missing_or_outside() {
+    let labs = [Lab::new(3), Lab::new(2)];
+    let incomplete = Tunnel::start_all_with(&labs[0], GOSSIP_ONLY, &identities(3));
+    let _present = [0, 1].map(|index| member(&incomplete[index]));
+    let midway = Tunnel::start_all_with(&labs[1], GOSSIP_ONLY, &identities(2));
+    let _old = Alertmanager::start(labs[1].machine(2), &plaintext(2, 1, 9094, &[]));
+    let _moved = member(&midway[0]);
+
+    sleep(seconds(90));
+    assert!(!incomplete.iter().chain(&midway).any(has_latch));
+    wait_for_reason(&incomplete[0], "off: it waits for machine3");
+    wait_for_reason(&midway[0], "off: it waits for machine2 to move");
+}
+
+#[test]
+fn strict_in_the_file_deletes_the_latch() {
+    let (lab, identities) = (Lab::new(1), identities(2));
+    let tunnel = latched(&lab, &identities, 0);
+    assert!(is_blocked(&tunnel));
+    let report = serde_json::from_slice::<Value>(&tunnel.hushwire("check", &["--json"]).stdout);
+    assert_eq!(
+        report.expect("JSON")["strict"],
+        json!({"configured": true, "in_force": true, "misses_member": false})
+    );
+
+    let reload = |line: &str| {
+        tunnel.write_config(&shared_file(&format!("{GOSSIP_ONLY}{line}"), &identities));
+        assert!(tunnel.hushwire("reload", &[]).status.success());
+    };
+    reload("strict = false");
+    assert!(!is_blocked(&tunnel));
+    let _member = member(&tunnel);
+    wait_for_reason(&tunnel, "off: the file has `strict = false`; delete that line");
+    reload("");
+    assert!(!has_latch(&tunnel) && !is_blocked(&tunnel));
+}
+
+#[test]
+fn running_daemon_notices_that_a_command_has_deleted_the_latch() {
+    let lab = Lab::new(1);
+    let mut tunnel = latched(&lab, &identities(2), 0);
+    // The daemon keeps its table.
+    assert_eq!(tunnel.hushwire("firewall", &["--remove"]).status.code(), Some(1));
+    wait_for("the log", seconds(60), || {
+        tunnel.process().log().contains("a command has deleted its latch").then_some(())
+    });
+    wait_until_open(&tunnel);
+    assert_eq!(membership(&tunnel)["own"], "10.99.0.1:9094");
+}
+
+#[test]
+fn member_with_another_uid_opens_the_latch() {
+    let lab = Lab::new(1);
+    let tunnel = latched(&lab, &identities(2), 54321);
+    let _member = member(&tunnel);
+    wait_until_open(&tunnel);
+}
+
+#[test]
+fn second_cluster_of_the_same_uid_opens_the_latch() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("second"));
+    let tunnel = latched(&lab, &identities(2), 0);
+    let _member = member(&tunnel);
+    let _second = second_alertmanager(&lab, &scratch, 9094);
+    wait_until_open(&tunnel);
+    assert_second_cluster_works(&lab, 9094);
+    wait_for_reason(&tunnel, "off: it would block a second cluster");
+}
