@@ -10,7 +10,7 @@
 # and two run at a time:
 #
 #   new_cluster                    a new Docker cluster, common mistakes, and day-two operations
-#   new_services                   a new cluster of services
+#   new_services                   a new cluster of services, and a machine that gets Alertmanager after hushwire
 #   default, services              migrating live containers or services, and the rollback
 #   proxied                        migrating from HAProxy and socat, the rollback onto a leftover socket, and a refused switch
 #   switch_docker, switch_service  switch.yml, and its rollback
@@ -137,6 +137,9 @@ download_additions() {
   flock scripts/lib/apt-install.sh apt-get install --quiet=2 --yes --download-only --no-install-recommends -o APT::Sandbox::User=root \
     -o "Dir::State::status=$TREE/var/lib/dpkg/status" -o "Dir::Cache::archives=$PWD/$WORK/debs" \
     -o Dir::Cache::pkgcache= openssh-server python3-apt python3-requests haproxy socat sudo netcat-openbsd
+  # new_services installs it as a user would.
+  mkdir "$WORK/debs/later"
+  (cd "$WORK/debs/later" && apt-get download --quiet=2 -o APT::Sandbox::User=root prometheus-alertmanager)
   touch "$WORK/debs/complete"
 }
 
