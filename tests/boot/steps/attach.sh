@@ -55,20 +55,20 @@ flagless_unit() {
   succeeds hushwire detach "$DEBIAN" --restore --force
   listens '*:9094'
   succeeds dpkg --remove hushwire
-  restart "$DEBIAN"
-  listens '*:9094'
-  succeeds sh -ec "$(guide_block block:delete-records)"
-  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the cleanup of the operations page leaves files'
-  restart "$DEBIAN"
-  listens '*:9094'
-  # A new installation leaves the unit as it is, and so does its removal.
-  succeeds systemctl stop "$DEBIAN"
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the removal has changed a unit that is not attached'
+
+  # A new installation leaves the unit as it is.
   reinstall
   succeeds systemctl stop hushwire
   restart "$DEBIAN"
   listens '*:9094'
+  succeeds hushwire attach "$DEBIAN"
   succeeds dpkg --remove hushwire
-  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the removal has changed a unit that was not attached'
+  listens ''
+  succeeds sh -ec "$(guide_block block:delete-records)"
+  [[ ! -e $tree/etc/systemd/hushwire ]] || fail 'the cleanup of the operations page leaves files'
+  restart "$DEBIAN"
+  listens '*:9094'
 }
 
 forget() {

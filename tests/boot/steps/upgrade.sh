@@ -220,6 +220,7 @@ upgrade_of_each_unit() {
   echo "ARGS=\"$flags\"" >"$tree$DEFAULTS"
   start_debian "$OVERLAY"
   succeeds hushwire alertmanager-flags --remove-from "$DEFAULTS"
+  rm "$tree$DEFAULTS.hushwire-backup"
   upgrades_to "$OVERLAY"
 
   begin_running 'stopped, with a script'
@@ -308,7 +309,8 @@ upgrade_of_each_host() {
   succeeds dpkg --install /root/new.deb
   succeeds find "$UNITS" /run/docker -name 'hushwire-docker*' -o -name 'hushwire-containers*' -o -name hushwire.sock
   has_not_said hushwire
-  succeeds hushwire check --config /etc/hushwire/office.toml
+  on mv /etc/hushwire/office.toml "$CONFIG"
+  succeeds hushwire check
   said 'plugin: has no effect'
 
   begin "the operator's own files"
@@ -333,7 +335,7 @@ upgrade_of_each_host() {
   succeeds test ! -e "$RECORD"
   succeeds docker rm --force alertmanager
 
-  # It is attached before it exists, so hushwire.netns names it. Debian's unit is enabled, but is not the member.
+  # It is attached before it exists, so hushwire.netns names it.
   begin "a container on the host's network"
   succeeds hushwire attach docker:alertmanager
   succeeds sh -c "docker run --detach --name alertmanager --network host ${launched//$'\n'/}"
@@ -341,9 +343,9 @@ upgrade_of_each_host() {
   succeeds dpkg --install /root/new.deb
   has_sysctl 1
   succeeds test ! -e "$RECORD"
+  succeeds docker stop alertmanager
 
   begin_running "the same without hushwire.netns, stopped, and beside Debian's enabled unit"
-  succeeds docker stop alertmanager
   succeeds systemctl enable "$DEBIAN"
   upgrades_to ''
   has_sysctl 1
@@ -359,7 +361,7 @@ upgrade_without_dpkg() {
 # Builds the RPM of the last release, and the tarballs' directories of both versions, around the binaries of their packages.
 build_old_files() {
   local commit old=$tree/root/last
-  commit=$(. scripts/lib/common.sh && echo "${RELEASES[$LAST_RELEASE]}")
+  commit=$(. scripts/lib/common.sh && echo "$LAST_COMMIT")
   mkdir "$old" "$tree/root/new"
   git archive "$commit" | tar --extract --directory "$old"
   dpkg-deb --fsys-tarfile "$run/last.deb" | tar --extract --to-stdout ./usr/bin/hushwire | install /dev/stdin "$old/hushwire"
