@@ -61,6 +61,26 @@ fn real_address_is_refused_and_its_alertmanager_runs_alone() {
 }
 
 #[test]
+fn sidecar_with_a_real_address_waits_for_another_file() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let mut identities = with_real_addresses(Family::V4);
+    let files = Tunnel::write_files(&identities[0], &shared_file(GOSSIP_ONLY, &identities));
+    let config = files.path().join("hushwire.toml");
+    let option = format!("--config={}", config.display());
+    let sidecar = machine.start(HUSHWIRE, &["up", "--sidecar", &option]);
+    wait_for("the refusal", seconds(20), || {
+        sidecar.log().contains("waiting for a fix").then_some(())
+    });
+
+    for (number, identity) in (1..).zip(&mut identities) {
+        identity.allowed_ips = vec![overlay(number, Family::V4)];
+    }
+    std::fs::write(config, shared_file(GOSSIP_ONLY, &identities)).expect("cannot write a file");
+    wait_for("the interface", seconds(20), || machine.has_interface("hush0").then_some(()));
+}
+
+#[test]
 fn real_address_in_a_later_file_leaves_the_last_good_one_in_service() {
     let lab = Lab::new(2);
     let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
