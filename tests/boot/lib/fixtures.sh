@@ -45,7 +45,7 @@ with_attached_debian_member() {
   is_member
 }
 
-# with_explicit_flags [PACKAGE]: Debian's unit is a member through the flags in its file, as version 0.1 set it up.
+# with_explicit_flags [PACKAGE]: Debian's unit is a member through the flags in its file.
 # The peer has Alertmanager's default timers.
 # shellcheck disable=SC2120 # the steps pass the argument
 with_explicit_flags() {
@@ -59,7 +59,7 @@ with_explicit_flags() {
   is_whole_within 30
 }
 
-# The same, with the settings that version 0.1 refuses.
+# The same, with metrics and `network`.
 with_current_settings() {
   with_explicit_flags
   add_current_settings
@@ -86,7 +86,7 @@ configure_both() {
   "$hushwire" init --name here --address 10.99.0.1 --endpoint 192.0.2.1:51820 \
     --config "$work/peer/hushwire.toml" >"$work/peer/blocks" 2>/dev/null
   on hushwire init --name there --address 10.99.0.2 --endpoint 192.0.2.2:51820 --block-only 2>/dev/null >>"$work/peer/blocks"
-  # Version 0.1 refuses this line.
+  # Some steps need a file without this line; add_current_settings restores it.
   sed -i '/^network = /d' "$work/peer/blocks"
   cp "$work/peer/blocks" "$work/peer/hushwire.toml"
   install -m 644 "$work/peer/blocks" "$tree/etc/hushwire/hushwire.toml"

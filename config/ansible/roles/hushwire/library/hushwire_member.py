@@ -466,8 +466,6 @@ class Container(Member):
 
     def prepare(self) -> bool:
         """Fails if the container would not come up on the overlay. Returns true if it has installed the launcher."""
-        if self.needs_netns() and re.search(r" 0\.[0-6]\.", self.run("hushwire", "--version")):
-            raise Failure(f"{self.name} needs hushwire 0.7 or later. No Alertmanager was changed.")
         is_changed = (LAUNCHER.exists() or not self.has_launcher or not self.process().pid) and self.install_launcher()
         if not self.has_launcher:
             self.try_command()
