@@ -468,8 +468,8 @@ def downgrade(host: Host, _: list[Host]) -> list[Line]:
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:
-    # It restarts a container without a check of alertmanager.yml, but refuses if a unit would not start again.
-    remove = Line(host.number, "dpkg --remove hushwire", begins=(State.NO_STRICT,), restarts=host.kind in CONTAINERS)
+    # It restarts no container, and refuses if a unit would not start again.
+    remove = Line(host.number, "dpkg --remove hushwire", begins=(State.NO_STRICT,))
     return (
         [remove, PAUSE]
         + host.do(INSTALL)

@@ -13,6 +13,8 @@ SPLIT_TIMEOUT = 5
 FINISHED = "has finished"
 UNDONE = "Nothing was changed|rolled back|is as it was|still attached"
 TABLES = "nft list tables | grep hushwire"
+# The table that stays beside a gossiping Alertmanager has no input hook.
+FULL_TABLE = "nft list table inet hushwire_hush0 2>/dev/null | grep 'hook input'"
 
 
 @dataclass(frozen=True)
@@ -89,9 +91,10 @@ class Claims:
                 return f"Alertmanager lists only {members(machine)}"
 
         if re.match("dpkg --(remove|purge)", command):
-            if self.is_on_overlay(port := gossip_port(machine)):
+            if machine.host.kind in UNITS and self.is_on_overlay(port := gossip_port(machine)):
                 return f"the gossip port is at {port!r}"
-            return leftovers(machine, TABLES)
+            # `leftovers` looks beside Alertmanager, which is the host for all other kinds.
+            return leftovers(machine, TABLES if machine.host.kind is Kind.BY_NAME else "true")
         if command.startswith("dpkg --install") and not says(output, "old version keeps running"):
             binary = machine.run("readlink /proc/$(systemctl show --value --property MainPID hushwire)/exe").output
             if "(deleted)" in binary:
@@ -159,7 +162,8 @@ def against_attached_container(machine: Machine, output: str) -> str | None:
 
 def leftovers(machine: Machine, on_host: str) -> str | None:
     """Describes hushwire's interface and table beside Alertmanager, and whatever a command finds on the host."""
-    beside = [machine.host.beside_member(command) for command in ("ip -brief link show hush0", TABLES)]
+    tables = FULL_TABLE if gossip_port(machine) else TABLES
+    beside = [machine.host.beside_member(command) for command in ("ip -brief link show hush0", tables)]
     left = machine.run("; ".join([*beside, on_host])).output
     return f"it has left {left}" if left else None
 

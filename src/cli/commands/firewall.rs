@@ -2,7 +2,7 @@
 //!
 //! hushwire-firewall.service runs this at boot, before the network.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::Path;
 
 use clap::Args;
@@ -10,7 +10,7 @@ use clap::Args;
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::cli::ConfigFile;
 use crate::config::load_for_all;
-use crate::overlay;
+use crate::overlay::{self, Removal};
 use crate::process::unit::firewall::{self, Installed};
 use crate::process::{InService, LastKnownGood};
 
@@ -20,6 +20,9 @@ use crate::process::{InService, LastKnownGood};
 /// overlay. `up` installs it, too, and leaves it in place when it exits.
 /// hushwire-firewall.service runs this command at boot, before the network starts.
 /// It needs no key. `nft list ruleset` shows the table.
+///
+/// Beside a running Alertmanager, --remove leaves a table that drops only gossip to
+/// the overlay's addresses, until the next boot.
 #[derive(Debug, Default, Args)]
 #[command(
     verbatim_doc_comment,
@@ -51,13 +54,28 @@ pub(super) fn run(
         state
             .delete_latch()
             .map_err(|error| Failure::failed(format_args!("cannot turn strict off: {error}")))?;
-        let removed = firewall::remove(path).map_err(Failure::failed)?;
-        let tables =
-            if removed.is_empty() { "no table is there".to_owned() } else { removed.join(", ") };
-        return Ok(writeln!(out, "removed: {tables}")?);
+        return Ok(print_removal(&firewall::remove(path).map_err(Failure::failed)?, out)?);
     }
 
     install(path, environment, out)
+}
+
+fn print_removal(Removal { deleted, reduced }: &Removal, out: &mut dyn Write) -> io::Result<()> {
+    if !deleted.is_empty() {
+        writeln!(out, "removed: {}", deleted.join(", "))?;
+    } else if reduced.is_empty() {
+        writeln!(out, "removed: no table is there")?;
+    }
+    if !reduced.is_empty() {
+        writeln!(
+            out,
+            "left: {}, because an Alertmanager still runs.\n\
+             It drops only gossip to the overlay's addresses, until the next boot or the\n\
+             end of its container.",
+            reduced.join(", ")
+        )?;
+    }
+    Ok(())
 }
 
 /// Installs the table of a configuration, unless a running hushwire manages it.

@@ -13,7 +13,10 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
-use super::nftables::{DROP, L4PROTO, LOOPBACK, OIF, Table, is, transport_has};
+use ipnet::IpNet;
+
+use super::nftables::{self, DROP, L4PROTO, LOOPBACK, OIF, Table, is, transport_has};
+use crate::sys::netlink::Netlink;
 
 const MARK: &[u8] = b"hushwire";
 pub(super) const UDP_HEADER_LEN: usize = 8;
@@ -33,6 +36,13 @@ pub(super) fn add_chain(table: &mut Table, addresses: impl Iterator<Item = IpAdd
         ];
         table.rule(&is_probe, DROP);
     }
+}
+
+/// Returns the addresses that an installed table protects.
+pub(super) fn installed_addresses(kernel: &Netlink, table: &str) -> io::Result<Vec<IpNet>> {
+    let keys = nftables::looked_up(kernel, table, "probe")?;
+    let keys = keys.into_iter().filter_map(|key| <[u8; 16]>::try_from(key).ok());
+    Ok(keys.map(|key| IpAddr::from(key).to_canonical().into()).collect())
 }
 
 /// Returns true if an installed table keeps packets to all of these addresses from leaving outside

@@ -2,13 +2,12 @@
 //!
 //! [`hooks`] run when the service starts and stops, and [`sandbox`] finds the files that the
 //! service cannot read. [`firewall`] protects gossip before the service starts. [`package`] handles
-//! upgrades and removals, using [`restart_container`]. A [`transaction`] changes the service's
-//! files and state, with rollback.
+//! upgrades and removals. A [`transaction`] changes the
+//! service's files and state, with rollback.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
 pub(crate) mod package;
-mod restart_container;
 pub(crate) mod sandbox;
 pub(crate) mod transaction;
 

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use super::firewall;
 use crate::alertmanager::systemd::systemctl;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::LastKnownGood;
@@ -24,6 +25,7 @@ pub(crate) struct Transaction<'a> {
     initial_state: String,
     was_enabled: bool,
     had_firewall: bool,
+    had_remnant: bool,
     /// The former contents of the changed files, in the order of the changes.
     saved_files: Vec<(PathBuf, SavedFile)>,
     has_restarted: bool,
@@ -50,6 +52,7 @@ impl<'a> Transaction<'a> {
             initial_state: show("ActiveState")?.trim().to_owned(),
             was_enabled: show("UnitFileState")?.trim() == "enabled",
             had_firewall: overlay::has_firewall(interface).unwrap_or(true),
+            had_remnant: overlay::has_remnant(interface).unwrap_or(false),
             saved_files: Vec::new(),
             has_restarted: false,
             has_reloaded: false,
@@ -142,11 +145,25 @@ impl<'a> Transaction<'a> {
         systemctl(&["stop", self.unit]).map(drop)
     }
 
-    /// Removes the table that a start of the service has installed on the host.
-    pub(crate) fn remove_firewall(&self) -> io::Result<()> {
-        let stopped = systemctl(&["stop", &self.unit.replacen("hushwire", "hushwire-firewall", 1)]);
+    /// Retires the table that a start of the service has installed on the host.
+    pub(crate) fn retire_firewall(&self) -> io::Result<()> {
+        let stopped = self.stop_firewall_unit();
+        firewall::retire(self.interface);
+        stopped
+    }
+
+    /// Undoes the installation of that table.
+    fn restore_firewall(&self) -> io::Result<()> {
+        if self.had_remnant {
+            return self.retire_firewall();
+        }
+        let stopped = self.stop_firewall_unit();
         overlay::remove_firewall(self.interface, &NetnsTarget::Own);
-        stopped.map(drop)
+        stopped
+    }
+
+    fn stop_firewall_unit(&self) -> io::Result<()> {
+        systemctl(&["stop", &self.unit.replacen("hushwire", "hushwire-firewall", 1)]).map(drop)
     }
 
     /// Sets whether the service starts at each boot.
@@ -171,7 +188,7 @@ impl<'a> Transaction<'a> {
             // unit has no failed state to reset.
             let _ = systemctl(&["reset-failed", self.unit]);
             if !self.had_firewall {
-                errors.extend(self.remove_firewall().err());
+                errors.extend(self.restore_firewall().err());
             }
         }
 

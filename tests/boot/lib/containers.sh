@@ -66,7 +66,7 @@ old_file() {
 
 # container_process [NAME]
 container_process() {
-  on docker inspect --format '{{.State.Pid}}' "${1:-alertmanager}"
+  on "$engine" inspect --format '{{.State.Pid}}' "${1:-alertmanager}"
 }
 
 alertmanager_container() {
@@ -75,6 +75,16 @@ alertmanager_container() {
 
 inspect_member() {
   on docker inspect --format '{{.Id}} {{.State.StartedAt}} {{json .Config}} {{json .HostConfig}}' "$(alertmanager_container)"
+}
+
+# hushwire has left, and only the small table that drops gossip to the overlay stays beside the member.
+keeps_gossip_inside() {
+  local address inside=(nsenter --target "$(container_process "$(alertmanager_container)")" --net)
+  for address in 10.99.0.{1,2}; do
+    refuses 'Operation not permitted' "${inside[@]}" bash -c "echo >/dev/udp/$address/9094"
+  done
+  succeeds "${inside[@]}" nft list table inet hushwire_hush0
+  has_not_said 'hook input' 'hook output'
 }
 
 # Docker records any signal from `docker kill` as a manual stop. It must still restart Alertmanager after a crash.

@@ -164,6 +164,7 @@ compose_live_cluster() {
   turn_strict_off
   on_each restore_project
   on_each type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
+  on_each keeps_gossip_inside
   on_each counts_members 2
   nothing_is_lost
 }

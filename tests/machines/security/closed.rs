@@ -63,6 +63,53 @@ fn launcher_binds_an_unassigned_address_only_behind_the_table() {
     }
 }
 
+#[test]
+fn removal_drops_only_gossip_to_the_overlay_while_an_alertmanager_runs() {
+    for family in [Family::V4, Family::V6] {
+        let lab = Lab::new(2);
+        let machine = lab.machine(1);
+        let mut tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[family]));
+        let _gateway = play_the_gateway(&lab, family);
+        let peer = overlay(2, family);
+        let _other = lab.switch.listen(&with_port(&peer, 443)).expect("cannot listen");
+        let connects = |port, patience| {
+            let address = with_port(&peer, port).parse().expect("an address");
+            machine.connect(address, seconds(patience)).is_ok()
+        };
+        let remove = || machine.run(HUSHWIRE, &["firewall", "--remove"]);
+
+        // As after a rollback, its flags have no overlay address.
+        let alertmanager =
+            Alertmanager::start(machine, &["--cluster.listen-address=127.0.0.1:6783".to_owned()]);
+        tunnels[0].terminate();
+        std::fs::remove_file(tunnels[0].config_path()).expect("it exists");
+        for _ in 0..2 {
+            let said = remove();
+            assert!(said.starts_with("left: hushwire_hush0"), "{said}");
+            assert!(connects(443, 30) && !connects(9094, 1), "{family:?}");
+            let datagram = format!("echo >/dev/udp/{peer}/9094");
+            assert!(!machine.attempt("bash", &["-c", &datagram]).status.success(), "{family:?}");
+        }
+        machine.run("sh", &["-ec", "(echo flush ruleset; nft list ruleset) | nft -f -"]);
+
+        // A cable stands for another tunnel, which takes over the addresses.
+        let (prefix, nodad) = if family == Family::V4 { (24, "") } else { (64, " nodad") };
+        machine.ip(&format!("link add wg0 type veth peer name wg0 netns {}", lab.switch.pid()));
+        machine.ip(&format!("addr add {}/{prefix} dev wg0{nodad}", overlay(1, family)));
+        lab.switch.ip(&format!("addr add {peer}/{prefix} dev wg0{nodad}"));
+        machine.ip("link set wg0 up");
+        lab.switch.ip("link set wg0 up");
+        assert!(connects(9094, 30), "{family:?}");
+        machine.ip("link del wg0");
+        assert!(!connects(9094, 1), "{family:?}");
+
+        drop(alertmanager);
+        let _alone = Alertmanager::start(machine, &["--cluster.listen-address=".to_owned()]);
+        assert_eq!(remove(), "removed: hushwire_hush0\n");
+        assert!(connects(9094, 30), "{family:?}");
+    }
+}
+
 fn nothing_leaves(family: Family) {
     let lab = Lab::new(2);
     let machine = lab.machine(1);
@@ -108,7 +155,7 @@ fn nothing_leaves(family: Family) {
     }
 
     tunnels[0].terminate();
-    machine.run(HUSHWIRE, &["firewall", "--remove"]);
+    machine.run("nft", &["flush ruleset"]);
     let what = "plaintext gossip, without the firewall";
     let (_, time) = wait_for(what, seconds(60), || gateway.accept().ok());
     println!("{family:?}: without the firewall, gossip reaches the gateway after {time:.1?}");

@@ -19,7 +19,7 @@ use crate::support::capture::{Capture, Captured};
 use crate::support::frames::{Deliveries, Frames, hardware_address};
 use crate::support::lab::{Family, Lab, overlay, underlay, with_port};
 use crate::support::machine::Machine;
-use crate::support::tunnel::{HUSHWIRE, Identity, Tunnel};
+use crate::support::tunnel::{Identity, Tunnel};
 use crate::support::{millis, seconds};
 
 /// Ends a tunnel and adds its addresses to a plain TUN. The firewall stays.
@@ -32,7 +32,7 @@ fn replace_by_plain_tun(machine: &Machine, tunnel: &mut Tunnel<'_>) {
 }
 
 fn remove_firewall(machine: &Machine) {
-    machine.run(HUSHWIRE, &["firewall", "--remove"]);
+    machine.run("nft", &["flush ruleset"]);
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn assert_nothing_leaves(machine: &Machine, action: impl FnOnce()) {
 /// Removes the firewall, and waits until Alertmanager's packets to machine3 leave unencrypted.
 fn assert_gossip_was_waiting(machine: &Machine) {
     let third: IpAddr = overlay(3, Family::V4).parse().unwrap();
-    machine.run(HUSHWIRE, &["firewall", "--remove"]);
+    machine.run("nft", &["flush ruleset"]);
     wait_for("plaintext gossip, without the firewall", seconds(60), || {
         let capture = Capture::start(machine, "eth0");
         sleep(seconds(1));
@@ -78,7 +78,7 @@ fn nothing_leaves_for_a_removed_machine() {
     assert_nothing_leaves(machine, || tunnels[..2].iter().for_each(Tunnel::reload));
     // The list outlives hushwire, and its firewall table.
     tunnels[0].terminate();
-    machine.run(HUSHWIRE, &["firewall", "--remove"]);
+    machine.run("nft", &["flush ruleset"]);
     let config = tunnels[0].config_path().display().to_string();
     // Plaintext may leave until the table is back, so the capture begins after that.
     machine.run(HUSHWIRE, &["firewall", "--config", &config]);
