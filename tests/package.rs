@@ -246,6 +246,40 @@ fn removal_waits_for_a_container_that_mounts_the_binary() {
 }
 
 #[test]
+fn removal_waits_for_a_saved_ruleset_with_our_table() {
+    const OURS: &str = "table inet site {\n}\ntable inet hushwire_hush0 {\n}\n";
+    let root = Root::new();
+    for directory in ["etc/sysconfig", "etc/nftables/rules", "etc/site rules"] {
+        fs::create_dir_all(root.path(directory)).unwrap();
+    }
+    let command = "path=/usr/sbin/nft ; argv[]=/usr/sbin/nft -f /etc/own.nft";
+    root.write("show", &format!("Id=a.service\nLoadState=loaded\nExecStart={{ {command} ; }}"));
+    let harmless = "# table inet hushwire_hush0 {\ndelete table inet hushwire_hush0\n\
+        include \"/etc/site rules/*.nft\"\ninclude \"relative.nft\"\ninclude \"/etc/nftables.conf\"\n";
+    root.write("etc/nftables.conf", harmless);
+    root.write("etc/site rules/backup.txt", OURS);
+
+    for file in [
+        "etc/sysconfig/nftables.conf",
+        "etc/nftables/rules/main.nft",
+        "etc/own.nft",
+        "etc/site rules/saved.nft",
+        "etc/relative.nft",
+        "etc/nftables.conf",
+    ] {
+        root.write(file, OURS);
+        let refused = root.run(PRERM, &["remove"]);
+        let said = String::from_utf8(refused.stderr).unwrap();
+        let place = format!("/{file}:3: table inet hushwire_hush0");
+        assert!(!refused.status.success() && said.contains(&place), "{file}: {said}");
+
+        root.write(file, harmless);
+        let output = root.run(PRERM, &["remove"]);
+        assert!(output.status.success(), "{file}: {output:?}");
+    }
+}
+
+#[test]
 fn upgrade_returns_the_directories_of_the_dynamic_user() {
     let root = Root::new();
     let directories = [("var/lib", "hushwire"), ("run", "hushwire"), ("run", "wireguard")];

@@ -2,13 +2,14 @@
 //!
 //! [`hooks`] run when the service starts and stops, and [`sandbox`] finds the files that the
 //! service cannot read. [`firewall`] protects gossip before the service starts. [`package`] handles
-//! upgrades and removals. A [`transaction`] changes the
+//! upgrades and removals, for which it checks the [`saved_ruleset`]. A [`transaction`] changes the
 //! service's files and state, with rollback.
 
 pub(crate) mod firewall;
 pub(crate) mod hooks;
 pub(crate) mod package;
 pub(crate) mod sandbox;
+mod saved_ruleset;
 pub(crate) mod transaction;
 
 use std::collections::BTreeMap;
