@@ -32,19 +32,7 @@
         name: hushwire
         tasks_from: rollback_member
 
-- name: Step 3, only behind proxies, let the members forget the overlay
-  hosts: hushwire_members
-  serial: 1
-  become: true
-  gather_facts: false
-  tasks:
-    - name: Restart each member that has met another one on the overlay
-      ansible.builtin.include_role:
-        name: hushwire
-        tasks_from: rollback_forget
-      when: hushwire_behind_proxies | default(false) | bool and inventory_hostname != groups.hushwire_members[-1]
-
-- name: Step 4, on all machines, stop hushwire
+- name: Step 3, on all machines, stop hushwire
   hosts: alertmanager
   become: true
   gather_facts: false

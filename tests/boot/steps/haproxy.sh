@@ -43,7 +43,6 @@ haproxy_rollback() {
   type_on_each block:haproxy-reload
   on_each write_proxied_project '[- ]'
   type_on_each block:docker-deploy
-  type_on 1 block:haproxy-restart
   on_each socat_listens
   on_each counts_members 2
   type_on_each block:docker-detach
@@ -79,12 +78,11 @@ loopback_containers() {
   detach_proxied_containers
 }
 
-# Old and moved members meet through the tunnel here, so they must forget the overlay after the rollback.
+# Old and moved members meet through the tunnel here, so they redial overlay addresses after the rollback.
 containers_beside_proxy() {
   proxy_port=9094
   script_waits=true with_proxied_containers 0.0.0.0
   proxied_containers_move_and_return
-  on_each quick_restart type_in "$(guide_block block:haproxy-restart)"
   detach_proxied_containers
 }
 

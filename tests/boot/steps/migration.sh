@@ -169,8 +169,6 @@ proxied_services() {
   turn_strict_off
   on_each start_proxy
   restore_members
-  type_on 1 block:proxied-service-restart
-  said 'joined: machine2'
   nothing_is_lost
 }
 

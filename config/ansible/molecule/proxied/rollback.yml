@@ -5,7 +5,7 @@
   any_errors_fatal: true
   vars:
     addresses: ["127.0.0.1:4000", "127.0.0.1:4000"]
-    typed: "{{ blocks['block:ansible-rollback-proxies'] }}"
+    typed: "{{ blocks['block:ansible-rollback-run'] }}"
   tasks:
     - name: Bring HAProxy back
       ansible.builtin.systemd:
@@ -61,7 +61,7 @@
       ansible.builtin.command: ip route add default via 192.0.2.254
       changed_when: true
 
-    # The repeated runs restart every member, which would hide one that still knows the overlay.
+    # The repeated runs restart every member, after which none would know the overlay.
     - name: Give the detached member time to redial
       ansible.builtin.wait_for:
         timeout: 25

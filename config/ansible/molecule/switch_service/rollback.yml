@@ -37,7 +37,7 @@
       ansible.builtin.import_tasks: ../shared/tasks/rollback.yml
       vars:
         addresses: ["192.0.2.1:6783", "192.0.2.2:6783", "192.0.2.3:6783"]
-        typed: "{{ blocks['block:ansible-rollback-quick'] | trim }} -e hushwire_behind_proxies=true"
+        typed: "{{ blocks['block:ansible-rollback-quick'] }}"
 
     - name: The second and the third member have restarted together
       ansible.builtin.assert:

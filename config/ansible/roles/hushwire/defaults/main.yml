@@ -12,4 +12,3 @@ hushwire_container: ""
 hushwire_entrypoint: []
 hushwire_old_transport: []
 hushwire_quick_restart: false
-hushwire_behind_proxies: false

@@ -115,7 +115,3 @@ argument_specs:
         description: Whether all other members restart as soon as the first one answers. Use it after switch.yml.
         type: bool
         default: false
-      hushwire_behind_proxies:
-        description: Whether all members but the last restart once more, so that they forget the overlay addresses.
-        type: bool
-        default: false

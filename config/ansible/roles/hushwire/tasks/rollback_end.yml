@@ -1,5 +1,5 @@
 ---
-# Step 4 of rollback.yml, for all machines at once.
+# Step 3 of rollback.yml, for all machines at once.
 
 # `hushwire wait --joined` cannot reach these members.
 - name: Require that the members are one cluster after a quick restart
