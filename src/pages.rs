@@ -7,7 +7,6 @@ use std::fmt;
 /// The quick start. It is installed beside the manual, and is not one of its pages.
 pub(crate) const README: &str = "/usr/share/doc/hushwire/README.md";
 
-pub(crate) const DOCKER_PAGE: Page = Page("docker/README.md");
 pub(crate) const DOCKER_MIGRATION_PAGE: Page = Page("docker/migration.md");
 pub(crate) const DOCKER_SETUPS_PAGE: Page = Page("docker/setups.md");
 pub(crate) const HAPROXY_PAGE: Page = Page("migration/haproxy.md");

@@ -31,8 +31,7 @@
         command:
           - --config.file=/etc/alertmanager/alertmanager.yml
           - --storage.path=/alertmanager
-        ports:
-          - 9093:9093
+        network_mode: host  # a published port would bypass the host's firewall
         volumes:
           - /etc/alertmanager:/etc/alertmanager:ro
           - alertmanager:/alertmanager

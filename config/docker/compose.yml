@@ -1,18 +1,18 @@
-# The stock Alertmanager image, started through hushwire's launcher. Put your alertmanager.yml beside this file, and run:
+# The stock Alertmanager image on the host's network, started through hushwire's launcher. hushwire runs on the host; see
+# config/docs/docker/README.md. Save your configuration as alertmanager/alertmanager.yml beside this file, and run:
 #
-#   hushwire attach docker:alertmanager
+#   hushwire install-launcher /opt/hushwire   # once
 #   docker compose up --detach
 services:
   alertmanager:
     image: prom/alertmanager
-    # hushwire runs on the host, and puts its interface into the container with this name.
     container_name: alertmanager
     # Docker needs both lines to restart the container after a reload by `docker kill --signal HUP`.
     restart: always
     stop_signal: SIGTERM
-    ports: ["9093:9093"]
-    # At a boot, Docker tells hushwire of this container only after it has started all others.
-    entrypoint: [/opt/hushwire/hushwire, exec, --wait=30, --, /bin/alertmanager]
+    # The host's firewall decides who reaches the API. A published port would bypass it.
+    network_mode: host
+    entrypoint: [/opt/hushwire/hushwire, exec, --, /bin/alertmanager]
     # An entrypoint drops the image's default flags. The launcher adds those of the cluster.
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
@@ -20,7 +20,8 @@ services:
     # Alertmanager saves its silences at a clean stop, which can take more than the default of 10 s.
     stop_grace_period: 30s
     volumes:
-      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      # Mount the directory: a single mounted file keeps its old content when git or an editor replaces it.
+      - ./alertmanager:/etc/alertmanager:ro
       - alertmanager:/alertmanager
       - /opt/hushwire:/opt/hushwire:ro
       - /var/lib/hushwire:/var/lib/hushwire:ro

@@ -3,7 +3,8 @@
 # moves it to the new namespace.
 #
 # A start of Docker or a new container of Alertmanager can leave the sidecar stopped: alertmanager-sidecar.service and
-# config/docs/run/sidecar.md have the commands for both. Put your alertmanager.yml beside this file.
+# config/docs/run/sidecar.md have the commands for both. Save your configuration as alertmanager/alertmanager.yml
+# beside this file.
 #
 # At the first start, Alertmanager's log may say that hushwire.toml cannot be read. That is harmless: the launcher gets its
 # addresses from the sidecar a moment later.
@@ -31,9 +32,11 @@ services:
     command:
       - --config.file=/etc/alertmanager/alertmanager.yml
       - --storage.path=/alertmanager
+    # The host's firewall doesn't guard a published port. To restrict the API, see config/docs/security.md.
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
     volumes:
-      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      # Mount the directory: a single mounted file keeps its old content when git or an editor replaces it.
+      - ./alertmanager:/etc/alertmanager:ro
       - data:/alertmanager
       - launcher:/opt/hushwire:ro
       - hushwire:/var/lib/hushwire:ro

@@ -1,5 +1,5 @@
 # Alertmanager and hushwire in one container of the stock image; see config/docs/run/README.md.
-# Save this as compose.yml, beside your alertmanager.yml.
+# Save this as compose.yml, and your configuration as alertmanager/alertmanager.yml beside it.
 services:
   alertmanager:
     image: prom/alertmanager
@@ -22,9 +22,11 @@ services:
     security_opt: ["no-new-privileges:true"]
     devices: [/dev/net/tun]
     tmpfs: ["/var/run/wireguard:mode=700"]
+    # The host's firewall doesn't guard a published port. To restrict the API, see config/docs/security.md.
     ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
     volumes:
-      - ./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro
+      # Mount the directory: a single mounted file keeps its old content when git or an editor replaces it.
+      - ./alertmanager:/etc/alertmanager:ro
       - data:/alertmanager
       - /usr/local/bin/hushwire:/usr/local/bin/hushwire:ro
       - /etc/hushwire:/etc/hushwire:ro

@@ -13,7 +13,7 @@ mod trouble;
 use std::cmp::Reverse;
 
 use crate::deployment::{Advice, NOT_ROOT_FIX};
-use crate::pages::DOCKER_PAGE;
+use crate::pages::DOCKER_SETUPS_PAGE;
 
 /// How much a cause explains. Of two causes for the same failure, the higher one is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -601,8 +601,8 @@ causes! {
     ReplacedConfiguration = "replaced_configuration", Identified, "Container", ChangeConfiguration {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
         fix: "a reload, or a command in the running container, still reads the old file. Run `amtool check-config` on \
-            the new one, because a typo would keep it from starting, and then restart its container; see \"Change alertmanager.yml\" in \
-            {DOCKER_PAGE}",
+            the new one, because a typo would keep it from starting, and then restart its container; see \"A single mounted file\" in \
+            {DOCKER_SETUPS_PAGE}",
     }
 
     // Special cases of the causes above. They have their own rows so that the precedence table of

@@ -28,7 +28,7 @@ const DAC_OVERRIDE: u64 = 1 << 1;
 #[test]
 fn root_keeps_the_files_of_another_user() {
     let service = "user: root, \
-        volumes: ['./alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro', './state:/alertmanager', SECRETS]";
+        volumes: ['./alertmanager/alertmanager.yml:/etc/alertmanager/alertmanager.yml:ro', './state:/alertmanager', SECRETS]";
     let files = "chown 1000:1000 secrets/token state; chmod 600 secrets/token; chmod 700 state";
     assert_eq!(capabilities_after_move("", service, files), DAC_OVERRIDE);
 }
@@ -37,7 +37,7 @@ fn root_keeps_the_files_of_another_user() {
 fn user_keeps_its_own_and_its_added_groups() {
     let service = "user: '1000:1000', group_add: ['2000'], \
         command: [--config.file=/am.yml, --storage.path=/state], \
-        volumes: ['./alertmanager.yml:/am.yml:ro', './state:/state', SECRETS]";
+        volumes: ['./alertmanager/alertmanager.yml:/am.yml:ro', './state:/state', SECRETS]";
     let files =
         "chown :1000 secrets/token; chmod 640 secrets/token; chown :2000 state; chmod 770 state";
     assert_eq!(capabilities_after_move("", service, files), 0);
@@ -50,7 +50,7 @@ fn read_only_image_keeps_its_user_its_paths_and_its_secrets() {
         ENTRYPOINT ["/opt/am/bin/alertmanager"]
         CMD ["--config.file=/opt/am/conf.yml", "--storage.path=/opt/am/data"]"#;
     let service = "read_only: true, cap_drop: [ALL], \
-        volumes: ['./alertmanager.yml:/opt/am/conf.yml:ro', './state:/opt/am/data', SECRETS]";
+        volumes: ['./alertmanager/alertmanager.yml:/opt/am/conf.yml:ro', './state:/opt/am/data', SECRETS]";
     let files = "chown 1001 secrets/token; chmod 600 secrets/token; chmod 770 state";
     assert_eq!(capabilities_after_move(image, service, files), 0);
 }
@@ -71,7 +71,7 @@ fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
     let file =
         format!("services: {{alertmanager: {{image: service, ports: ['9093:9093'], {service}}}}}");
     operator.write("compose.yml", &file);
-    operator.write("alertmanager.yml", CONFIGURATION);
+    operator.write("alertmanager/alertmanager.yml", CONFIGURATION);
     operator.type_in(&format!("mkdir secrets state; printf made-up >secrets/token; {files}"));
     operator.type_in(&block("block:run-deploy"));
     add_silence(machine);

@@ -48,8 +48,9 @@ impl<'lab> Operator<'lab> {
         machine.run("sh", &["-ec", ISOLATE, HOME]);
         let this = Self { machine, service: None };
         // The Compose files mount it.
-        this.write("alertmanager.yml", CONFIGURATION);
-        this.type_line("chmod 644 alertmanager.yml");
+        this.type_line(&block("block:config-directory"));
+        this.write("alertmanager/alertmanager.yml", CONFIGURATION);
+        this.type_line("chmod 644 alertmanager/alertmanager.yml");
         this
     }
 

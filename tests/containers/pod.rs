@@ -19,7 +19,7 @@ fn single_container_joins_and_can_write_a_new_volume() {
     let other = [Identity::new(2, Family::V4, &[Family::V4])];
     let file = shared_file(&operator.create_key(), &other);
     operator.write("/etc/hushwire/hushwire.toml", &file);
-    operator.type_in("install -D -m 644 -t /etc/alertmanager alertmanager.yml");
+    operator.type_in("install -D -m 644 -t /etc/alertmanager alertmanager/alertmanager.yml");
     let member = Member::start_with(&lab, &other[0], &file);
 
     let command = block("block:run-without-compose").replacen("docker", &podman.path("podman"), 1);

@@ -7,6 +7,8 @@ readonly IMAGE_FLAGS='--config.file=/etc/alertmanager/alertmanager.yml --storage
 engine=docker
 # An Alertmanager that the peer cannot join.
 readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
+# Where the shipped Compose files expect Alertmanager's configuration, relative to the project.
+readonly AM_CONFIG=alertmanager/alertmanager.yml
 readonly DEPLOY_MEMBER='docker compose up --detach --no-deps alertmanager'
 
 start_docker() {
@@ -59,9 +61,29 @@ deploy() {
   type_in 'docker compose up --detach'
 }
 
+# Saves the machine's alertmanager.yml where the shipped Compose files mount it.
+save_config() {
+  type_in "$(guide_block block:config-directory)"
+  install -m 644 "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/$AM_CONFIG"
+}
+
+# Prints the shipped Compose file, changed for a container with its own network.
+own_network_file() {
+  local change
+  change=$(guide_block block:docker-own-network)
+  sed -n 's/^+//p' <<<"$change" >"$work/own-network"
+  sed "/^    network_mode:/r $work/own-network" config/docker/compose.yml |
+    grep --invert-match --line-regexp --fixed-strings --regexp "$(sed -n 's/^-//p' <<<"$change")" | grep --invert-match '^ *#'
+}
+
+# single_file <COMPOSE_FILE: prints it with alertmanager.yml mounted as a single file, as many readers have it.
+single_file() {
+  sed "s#- ./alertmanager:/etc/alertmanager#- ./$AM_CONFIG:/etc/$AM_CONFIG#"
+}
+
 # Prints the Compose file as it was before hushwire.
 old_file() {
-  sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#' config/docker/compose.yml
+  own_network_file | sed '/hushwire/d; s#"9093:9093"#&, "9094:9094", "9094:9094/udp"#'
 }
 
 # container_process [NAME]

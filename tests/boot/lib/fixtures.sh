@@ -127,7 +127,8 @@ start_office() {
 with_project_directory() {
   prometheus=127.0.0.1
   with_docker
-  install -D -m 644 -t "$tree$PROJECT" "$tree/etc/prometheus/alertmanager.yml"
+  mkdir "$tree$PROJECT"
+  save_config
 }
 
 with_docker() {

@@ -19,6 +19,12 @@ rules() {
   on sh -c 'ip rule; ip -6 rule; ip route; ip -6 route; nft list tables'
 }
 
+# add_rules_of_guide NAME
+add_rules_of_guide() {
+  grep "<!-- row:rules-$1 -->" config/docs/network.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
+  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
+}
+
 # Checks that `wg` finds a control socket on which a process listens.
 wg_finds() {
   succeeds perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new(Peer => shift) or die "$!\n"' "/run/wireguard/$1.sock"

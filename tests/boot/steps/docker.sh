@@ -2,20 +2,21 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# The README's quick start, which is the guide's new cluster. The reader is a user with sudo.
+# The README's quick start, which is the guide's new cluster. The reader is a user with sudo, and the hosts have ufw.
 docker_new_cluster() {
-  local uses_sudo=true
   with_docker_hosts
   on_each add_sudo_user
+  local uses_sudo=true
+  on_each enable_ufw
   create_keys block:init-first-container
-  type_on_each block:docker-attach
-  shows block:docker-attached
+  type_on_each block:docker-host-network
   type_on_each block:docker-first-start
   type_on 2 block:docker-check
   type_on 1 block:docker-check
   shows block:docker-checked
   on_each is_healthy block:healthy-summary
   on_each logs_no_warning
+  on_each opens_api_to_prometheus_only
 
   start_prometheus 2
   start_alerts
@@ -34,17 +35,16 @@ docker_upkeep() {
   on_each add_amtool_to_image
   on_each prepare_docker_host
   create_keys block:init-first-container
-  type_on_each block:docker-attach
+  type_on_each block:docker-host-network
   type_on_each block:docker-first-start
   type_on_each block:docker-check
   add_silence earlier
 
-  config_is_refused 'sed -i "s/receiver: pager/receiver: typo/" alertmanager.yml' 'undefined receiver'
-  config_is_refused 'chmod 600 alertmanager.yml' 'permission denied'
+  config_is_refused "sed -i 's/receiver: pager/receiver: typo/' $AM_CONFIG" 'undefined receiver'
+  config_is_refused "chmod 600 $AM_CONFIG" 'permission denied'
   on_each replace_receiver
-  type_in 'changed=$(sed s/night-shift/day-shift/ alertmanager.yml); echo "$changed" >alertmanager.yml'
-  type_in 'docker kill --signal HUP alertmanager'
-  until_true 60 has_receiver day-shift || fail 'a reload does not load a file that was edited in place'
+  type_in "sed -i s/night-shift/day-shift/ $AM_CONFIG; docker kill --signal HUP alertmanager"
+  until_true 60 has_receiver day-shift || fail 'a SIGHUP does not load the new file'
   restarts_after_sighup_and_crash
   on_each counts_members 2
   type_in 'docker kill --signal HUP alertmanager'
@@ -73,18 +73,20 @@ docker_upkeep() {
   succeeds grep earlier /var/lib/docker/volumes/monitoring_alertmanager/_data/silences
 
   type_on 1 block:docker-retire
-  type_on 1 block:docker-detach
+  type_on 1 block:docker-disable
 }
 
-# The file for the host network. Docker applies the restart policies whenever it starts, as at a boot.
+# The reader's own file mounts alertmanager.yml as a single file. Docker applies the restart policies whenever it starts, as at
+# a boot.
 host_network_upkeep() {
   add_amtool_to_image
   with_project_directory
   type_in "$(guide_block block:docker-host-network)"
-  deploy <config/docker/launcher.yml
+  single_file <config/docker/compose.yml | deploy
   is_member
-  type_in 'sed -i s/here/night-shift/ alertmanager.yml'
-  type_in "$(guide_block block:docker-change-config | sed 's/compose run/compose -p trial run -T/')"
+  type_in "sed -i s/here/night-shift/ $AM_CONFIG; curl -fsS -X POST localhost:9093/-/reload"
+  ! has_receiver night-shift || fail 'a reload loads a replaced file after all'
+  type_in "$(guide_block block:docker-restart-config)"
   has_receiver night-shift || fail 'the restart has not loaded the new file'
   returns_after_sighup
 }
@@ -221,7 +223,7 @@ growing_cluster() {
   create_keys block:init-first-container
   use_machine 1
   type_in "$(guide_block block:docker-attach | sed s/docker:alertmanager/docker:single/)"
-  type_on 2 block:docker-attach
+  type_on 2 block:docker-host-network
   use_machine 1 && add_launcher_to_project single
   use_machine 2
   type_in "$(guide_block block:docker-first-start)"
@@ -231,7 +233,7 @@ growing_cluster() {
   add_machine 3
   prepare_machine
   prepare_docker_host
-  add_third_machine block:docker-attach
+  add_third_machine block:docker-host-network
   type_in "$(guide_block block:docker-first-start)"
   type_in "$(guide_block block:docker-check)"
   gets_silence of-machine1
@@ -242,7 +244,7 @@ growing_cluster() {
   use_machine 1 && remove_launcher_from_project
   type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
   gets_silence of-machine1
-  for number in 2 3; do type_on "$number" block:docker-detach; done
+  for number in 2 3; do type_on "$number" block:docker-disable; done
 }
 
 # A stack that mounts no storage gets the printed lines. Later its volume is deleted, as by `down` and a prune.
@@ -257,7 +259,8 @@ pruned_volume() {
 
   # machine2 has no member yet, so only the volume has the silence.
   create_keys block:init-first-container
-  type_on_each block:docker-attach
+  type_on 1 block:docker-attach
+  type_on 2 block:docker-host-network
   use_machine 1 && add_launcher_to_project alertmanager
   type_in 'docker compose down && docker compose up --detach'
   gets_silence of-machine1
@@ -312,8 +315,8 @@ container_and_service() {
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
   on_each copy_shared_file
   use_machine 1
-  save_compose_file
-  type_in 'hushwire attach docker:alertmanager; docker compose up --detach'
+  type_in "$(guide_block block:docker-attach)"
+  own_network_file | deploy
   use_machine 2
   type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
   on_each counts_members 2
@@ -335,7 +338,7 @@ idle_cpu_time() {
 
 start_separate_project() {
   printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
-    '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]' \
+    '    ports: ["9093:9093"]' '    volumes: ["./alertmanager:/etc/alertmanager"]' \
     "    command: $(separate_container_flags)" >"$tree$COMPOSE_FILE"
   type_in "$DEPLOY_MEMBER"
 }
@@ -356,14 +359,10 @@ separate_container_flags() {
 # run_container OPTIONS WORDS: the reader's script.
 run_container() {
   type_in "docker run --detach --name alertmanager --publish 9093:9093 \\
-    --volume $PROJECT/alertmanager.yml:/etc/alertmanager/alertmanager.yml $1 prom/alertmanager $2"
+    --volume $PROJECT/alertmanager:/etc/alertmanager $1 prom/alertmanager $2"
 }
 
 # The guide
-
-save_compose_file() {
-  guide_block block:docker-compose-file >"$tree$COMPOSE_FILE"
-}
 
 restore_project() {
   project '[- ]' >"$tree$COMPOSE_FILE"
@@ -433,19 +432,28 @@ move_container_unit() {
 config_is_refused() {
   local before
   before=$(inspect_member)
-  type_in "cp alertmanager.yml good.yml; $1"
+  type_in "cp $AM_CONFIG good.yml; $1"
   type_failing "$(guide_block block:docker-change-config)"
   said "$2"
   [[ $(inspect_member) == "$before" ]] || fail "the member was restarted after $1"
-  type_in 'mv good.yml alertmanager.yml'
+  type_in "mv good.yml $AM_CONFIG"
 }
 
+# `sed -i` replaces the file, as git and Ansible do.
 replace_receiver() {
-  type_in 'sed -i s/pager/night-shift/ alertmanager.yml; curl -fsS -X POST localhost:9093/-/reload'
-  has_receiver pager || fail 'a reload loads a replaced file after all'
+  local before
+  before=$(inspect_member)
+  type_in "sed -i s/pager/night-shift/ $AM_CONFIG"
   type_in "$(guide_block block:docker-change-config)"
-  said "joined: machine$((3 - machine))"
-  has_receiver night-shift || fail 'the restart has not loaded the new file'
+  has_receiver night-shift || fail 'the reload has not loaded the new file'
+  [[ $(inspect_member) == "$before" ]] || fail 'the member was restarted'
+}
+
+# The other machine stands for any host that the firewall does not allow.
+opens_api_to_prometheus_only() {
+  local request=(curl --silent --fail --max-time 3 "${HOSTS[machine]}:9093/api/v2/silences")
+  until_true 30 "${request[@]}" || fail "Prometheus cannot reach machine$machine"
+  ! (use_machine $((3 - machine)) && on "${request[@]}") || fail "the API of machine$machine bypasses its firewall"
 }
 
 has_receiver() {
@@ -483,7 +491,14 @@ with_docker_hosts() {
 prepare_docker_host() {
   install_package
   start_docker
-  cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
+  save_config
+}
+
+# ufw denies by default. The reader adds the rules of the network page, and opens the API to Prometheus on this host.
+enable_ufw() {
+  add_rules_of_guide ufw
+  succeeds ufw allow from "${HOSTS[machine]%.*}.1" to any port 9093 proto tcp
+  succeeds ufw --force enable
 }
 
 # The official image has amtool. Call this before the image is imported.

@@ -244,11 +244,11 @@ proxied_containers_move_and_return() {
 # The Docker guide avoids Compose for this, and the run guide comments the address out.
 checks_config_despite_fixed_address() {
   local override=$tree$PROJECT/compose.override.yml check
-  check=$(guide_block block:run-change-config | sed '/check-config/{s/ &&$//;q}')
+  check=$(guide_block block:run-restart-config | sed '/check-config/{s/ &&$//;q}')
   type_in "! $check"
   said 'Address already in use'
 
-  type_in "$(guide_block block:docker-run-check-config | sed 's#prom/alertmanager#my-alertmanager#')"
+  type_in "$(guide_block block:docker-restart-config | sed 's#prom/alertmanager#my-alertmanager#; /check-config/{s/ &&$//;q}')"
   said SUCCESS
 
   sed -i 's/ipv4_address/# &/' "$override"

@@ -87,8 +87,8 @@ add_member() {
     type_in "systemctl enable --now $DEBIAN"
   else
     start_docker
-    cp "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/"
-    save_and_type block:docker-attach
+    save_config
+    save_and_type block:docker-host-network
     type_in "$(guide_block block:docker-first-start)"
   fi
 }

@@ -36,12 +36,6 @@ install_under_firewalld() {
   has_not_said firewalld
 }
 
-# add_rules_of_guide NAME
-add_rules_of_guide() {
-  grep "<!-- row:rules-$1 -->" config/docs/network.md | grep --only-matching '`[^`]*`' | tr -d '`' >"$work/rules"
-  on sh -e <"$work/rules" >/dev/null || fail "$(cat "$work/rules")"
-}
-
 # host_firewall NAME COMMAND...: the command takes the rule for the overlay away.
 host_firewall() {
   local name=$1

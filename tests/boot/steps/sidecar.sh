@@ -32,7 +32,8 @@ sidecar_new_cluster() {
   type_in 'docker compose rm --stop --force hushwire'
   restart docker
   sidecar_rejoins
-  loads_replaced_config type_in "$(guide_block block:sidecar-deploy)"
+  loads_replaced_config
+  type_in "$(guide_block block:sidecar-deploy)"
   sidecar_rejoins
   reload_by_signal
   power_off

@@ -13,7 +13,7 @@ ansible:
   env:
     ANSIBLE_ROLES_PATH: ${MOLECULE_PROJECT_DIRECTORY}/roles
   playbooks:
-    converge: ${MOLECULE_PROJECT_DIRECTORY}/playbook.yml
+    converge: ${MOLECULE_EPHEMERAL_DIRECTORY}/playbook.yml
 scenario:
   test_sequence:
     - prepare

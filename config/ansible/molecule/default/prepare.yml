@@ -13,6 +13,14 @@
       vars:
         volume: before
 
+    - name: Keep the container's network in the playbook
+      ansible.builtin.copy:
+        content: "{{ own_network_playbook }}\n"
+        dest: "{{ lookup('env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/playbook.yml"
+        mode: "0644"
+      delegate_to: localhost
+      when: inventory_hostname == 'machine1.example.org'
+
     - name: Give the cluster its state
       ansible.builtin.import_tasks: ../shared/tasks/live.yml
 

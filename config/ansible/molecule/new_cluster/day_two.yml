@@ -35,7 +35,7 @@
     - name: Prepare the machine
       ansible.builtin.import_tasks: ../shared/tasks/image.yml
 
-- name: Add a machine on the host network, rotate a key, and upgrade hushwire
+- name: Add a container with its own network, rotate a key, and upgrade hushwire
   hosts: alertmanager
   gather_facts: false
   any_errors_fatal: true
@@ -45,8 +45,10 @@
       vars:
         inventory:
           vars: {hushwire_package: "{{ scratch }}/next.deb"}
-          hosts: {machine3.example.org: {hushwire_address: 10.99.0.3, network: host, alert_resend_seconds: 9999}}
-        edit: ['( +)ports:', !unsafe '\1network_mode: "{{ network | default(omit) }}"\n\1ports:']
+          hosts: {machine3.example.org: {hushwire_address: 10.99.0.3, network: bridge, alert_resend_seconds: 9999}}
+        edit:
+          - '( +)network_mode: host.*'
+          - !unsafe '\1network_mode: "{{ network | default(''host'') }}"\n\1ports: "{{ [''9093:9093''] if network is defined else omit }}"'
         restarts: [3]
 
     - name: The launcher's copy is the new binary, and the cluster has all members

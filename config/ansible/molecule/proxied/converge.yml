@@ -4,6 +4,7 @@
   gather_facts: false
   any_errors_fatal: true
   vars:
+    own_network: true
     with_leave: ["(?=    # Replace this task)", "{{ blocks['block:ansible-leave'] }}"]
     with_both:
       - "(?s)(    # Replace this task.*?)        entrypoint:.*?\n"

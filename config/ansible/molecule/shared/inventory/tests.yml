@@ -10,5 +10,8 @@ alertmanager:
     guide: "{{ lookup('file', playbook_dir ~ '/../../../docs/ansible.md') }}"
     # The guide's named blocks.
     blocks: "{{ dict(guide | regex_findall('(?s)<!-- (?:copy of )?(block:[a-z-]+) -->.```[a-z]+.(.*?)```')) }}"
+    shipped_playbook: "{{ lookup('file', playbook_dir ~ '/../../playbook.yml') }}"
+    # A user's own task keeps its network.
+    own_network_playbook: "{{ shipped_playbook | regex_replace('network_mode: host.*', 'ports: [\"9093:9093\"]') }}"
     number: "{{ hushwire_address[-1] }}"
     scratch: "{{ lookup('env', 'PAGES') | dirname }}"

@@ -4,6 +4,7 @@
 #   inventory   additions to the group's `vars` and `hosts`
 #   options     for ansible-playbook
 #   fails_with  words of the expected failure
+#   own_network true if the container has its own network, and publishes the API
 #   restarts    the numbers of this play's machines whose Alertmanager must start anew; no other may
 - name: Note Alertmanager's process
   ansible.builtin.command: pidof alertmanager prometheus-alertmanager
@@ -20,7 +21,7 @@
     stdin: "{{ shipped | regex_replace(edit[0], edit[1]) if edit is defined else shipped }}"
     chdir: "{{ scratch }}"
   vars:
-    shipped: "{{ lookup('file', playbook_dir ~ '/../../playbook.yml') }}"
+    shipped: "{{ own_network_playbook if own_network | default(false) else shipped_playbook }}"
     errors: "{{ run.stdout_lines | select('match', 'fatal:') | join }}"
   delegate_to: localhost
   run_once: true # noqa: run-once[task]

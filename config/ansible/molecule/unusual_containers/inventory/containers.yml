@@ -6,6 +6,7 @@ alertmanager:
       com.docker.compose.service: alertmanager
       com.docker.compose.oneoff: "False"
     # Makes the playbook's task independent of hushwire_container.
+    own_network: true
     own_task:
       - '( +)name: "\{\{ hushwire_container }}"([\s\S]*?)entrypoint: .*'
       - !unsafe >-
