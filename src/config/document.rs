@@ -130,7 +130,7 @@ impl Document {
     pub(crate) fn overlay_addresses(&self) -> Vec<IpNet> {
         // An endpoint without its port looks like an overlay address, but is a real one.
         let lines = self.toml.lines().filter(|line| !line.trim_start().starts_with("endpoint"));
-        let strings = strings(&Vec::from_iter(lines).join("\n"));
+        let strings = strings(&lines.collect::<Vec<_>>().join("\n"));
         // Leave out subnets: one with a mistyped prefix length could cover the real network.
         let networks = strings.iter().filter_map(|string| values::allowed_ip(string).ok());
         let mut addresses: Vec<_> = networks.filter(is_single).collect();

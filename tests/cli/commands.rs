@@ -713,7 +713,7 @@ fn utf_16_without_a_byte_order_mark_is_an_error_about_a_zero_byte() {
         is_refused(&checked.stderr, named);
     }
 
-    let key = unmarked(text(&hushwire(&["genkey"]).stdout).as_ref());
+    let key = unmarked(text(&hushwire(&["genkey"]).stdout));
     is_refused(&hushwire_with_input(&["pubkey"], &key).stderr, "the key");
 }
 

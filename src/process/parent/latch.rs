@@ -55,7 +55,7 @@ impl LatchWatch {
         sockets: &Sockets,
         reconciler: &Reconciler,
     ) -> Observation {
-        let listener = sockets.tcp.iter().find(|it| Some(it.address) == config.own_gossip());
+        let listener = sockets.tcp.iter().find(|tcp| Some(tcp.address) == config.own_gossip());
         let Some(listener) = listener.filter(|_| !config.is_strict_set) else {
             return Observation { member: None, sent_outside: None, has_second_cluster: false };
         };

@@ -18,18 +18,20 @@ pub(super) struct Rounds {
 impl Rounds {
     /// Returns true, and begins the next round, if every member has been sent a datagram.
     pub(super) async fn poll(&mut self, packets: &Handle, config: &Config) -> Result<bool, Ended> {
-        let members: Vec<_> = config.peers.iter().filter(|it| config.gossips_with(it)).collect();
+        let members: Vec<_> =
+            config.peers.iter().filter(|peer| config.gossips_with(peer)).collect();
         let keys: Vec<_> = members.iter().map(|peer| (peer.public_key, peer.other_key)).collect();
         let read = packets.with(move |device, now| {
             let last = |(key, other): &(_, Option<_>)| {
                 device.last_gossip(key).max(other.and_then(|other| device.last_gossip(&other)))
             };
-            (now, Vec::from_iter(keys.iter().map(last)))
+            (now, keys.iter().map(last).collect::<Vec<_>>())
         });
         let (now, last_gossip) = read.await?;
 
         let is_recent = |last: Instant| now < last + Latch::QUIET_TIME;
-        let awaited = members.iter().zip(&last_gossip).filter(|it| !it.1.is_some_and(is_recent));
+        let awaited =
+            members.iter().zip(&last_gossip).filter(|(_, last)| !last.is_some_and(is_recent));
         self.awaited = awaited.map(|(peer, _)| peer.label()).collect();
 
         let start = *self.start.get_or_insert(now);
