@@ -4,8 +4,10 @@
   register: _hushwire_observed
   any_errors_fatal: true
 
-- name: Check whether the present file has strict
-  ansible.builtin.command: grep --quiet '^ *strict *= *[^ f]' /etc/hushwire/hushwire.toml
+- name: Check whether the present file has strict, or it has turned itself on
+  ansible.builtin.command: >-
+    grep --quiet -e '^ *strict *= *[^ f]' -e '"latch":'
+    /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml.member
   register: _hushwire_has_strict
   changed_when: false
   failed_when: false
