@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::text;
 
 /// How to turn `strict` off for a cluster outside the overlay. It completes a sentence.
-pub(crate) const TURN_OFF: &str = "set `strict = false` below [filter] in the shared file, and roll \
-    that out; a new [filter] also needs `allow = [\"all\"]`. Delete `strict = false` again once all \
-    members have moved to the overlay";
+pub(crate) const TURN_OFF: &str = "set `strict = false` below [filter] in the shared file, in \
+    place of any other `strict`, and roll that out; a new [filter] also needs `allow = [\"all\"]`. \
+    Delete `strict = false` again once all members have moved to the overlay";
 
 /// The state of `strict` in a running hushwire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -50,9 +50,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     if arguments.remove {
-        let state = LastKnownGood::of(path, environment.state_directory.as_deref());
-        state
-            .delete_latch()
+        LastKnownGood::delete_all_latches(environment.state_directory.as_deref())
             .map_err(|error| Failure::failed(format_args!("cannot turn strict off: {error}")))?;
         return Ok(print_removal(&firewall::remove(path).map_err(Failure::failed)?, out)?);
     }

@@ -17,6 +17,8 @@ use crate::overlay::{Reconciler, StrictRules};
 
 /// How long gossip outside the tunnel stays the reported reason, after its last packet.
 const REASON_TTL: Duration = Duration::from_secs(20);
+/// A server below this port, such as DNS or rpcbind, has both TCP and UDP without being a cluster.
+const FIRST_USER_PORT: u16 = 1024;
 
 /// The member that listens on this machine's overlay address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,19 +69,23 @@ impl LatchWatch {
         // A cluster on another port matters only if it dials the gossip port. Listing all ports is
         // slow, so do that only while such packets appear.
         let has_sent = self.sent_outside.zip(sent_outside).is_some_and(|(last, now)| last < now);
-        let is_suspect = has_sent || self.has_second_cluster;
+        let has_sent_lately =
+            self.last_outside.is_some_and(|last| last.elapsed() < Latch::QUIET_TIME);
+        let is_suspect = has_sent || (self.has_second_cluster && has_sent_lately);
         let all =
             is_suspect.then(|| reconciler.in_interface_namespace(Sockets::list_all)).flatten();
-        let is_confined = |it: &Socket| {
-            (latch.in_other_netns || it.uid == latch.uid)
-                && it.address.port() != config.interface.listen_port
+        let may_be_cluster = |socket: &Socket| {
+            let port = socket.address.port();
+            socket.uid == latch.uid
+                && port >= FIRST_USER_PORT
+                && port != config.interface.listen_port
         };
         let others = outside_overlays(all.as_ref().unwrap_or(sockets), config);
 
         Observation {
             member: Some(Member { latch, cookie: listener.cookie }),
             sent_outside,
-            has_second_cluster: others.iter().any(is_confined),
+            has_second_cluster: others.iter().any(may_be_cluster),
         }
     }
 

@@ -164,6 +164,22 @@ fn member_with_another_uid_opens_the_latch() {
 }
 
 #[test]
+fn member_outside_leaves_the_latch_closed_beside_a_name_server_of_the_same_uid() {
+    let lab = Lab::new(1);
+    let tunnel = latched(&lab, &identities(2), 0);
+    let _member = member(&tunnel);
+    let _server = (lab.machine(1).udp("0.0.0.0:53"), lab.machine(1).listen("0.0.0.0:53"));
+    for _ in 0..20 {
+        assert!(is_blocked(&tunnel));
+        sleep(seconds(1));
+    }
+
+    // This one has the sockets of a cluster.
+    let _cluster = (lab.machine(1).udp("0.0.0.0:9095"), lab.machine(1).listen("0.0.0.0:9095"));
+    wait_for("the latch to open", seconds(60), || (!is_blocked(&tunnel)).then_some(()));
+}
+
+#[test]
 fn second_cluster_of_the_same_uid_opens_the_latch() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("second"));
     let tunnel = latched(&lab, &identities(2), 0);
