@@ -91,7 +91,7 @@ test_batches() (
   cp config/ansible/rollback.yml "$copy"
   cd "$copy"
   mkdir -p roles/hushwire/tasks
-  echo '[]' | tee roles/hushwire/tasks/rollback_{member,forget,end}.yml >/dev/null
+  echo '[]' | tee roles/hushwire/tasks/rollback_{member,end}.yml >/dev/null
   echo '[{group_by: {key: hushwire_members}}]' >roles/hushwire/tasks/rollback_begin.yml
   echo '[{debug: {msg: "batch={{ ansible_play_batch | length }}"}, run_once: true}]' >old-tasks.yml
   has_batches '1 1 1' ''
