@@ -65,7 +65,7 @@
         dpkg --purge prometheus-alertmanager
         rm -r /etc/systemd/hushwire
         ip address add 172.16.0.3/24 dev eth0
-        journalctl --cursor-file /root/cursor --lines 1
+        date +@%s >/root/since
       changed_when: true
       when: inventory_hostname == 'machine3.example.org'
 
@@ -85,7 +85,7 @@
         restarts: [3]
 
     - name: It has started only once, and so only through the launcher # noqa: risky-shell-pipe
-      ansible.builtin.shell: journalctl --cursor-file /root/cursor --unit prometheus-alertmanager | grep --count 'Started '
+      ansible.builtin.shell: journalctl --since "$(cat /root/since)" --unit prometheus-alertmanager | grep --count 'Started '
       register: starts
       changed_when: false
       failed_when: starts.stdout != '1'
