@@ -70,7 +70,11 @@ fn refuse_taken_port(config: &Config, service_path: &Path) -> Result<(), Errors>
     let mut sockets = sockets.filter(|socket| !socket.is_tcp && socket.address.port() == port);
     let owner = match sockets.find_map(|socket| socket.process) {
         // systemd holds the port for a service whose first start keeps failing for another reason.
-        Some(process) if (process.pid == 1 || process.name() == "hushwire") && is_starting() => {
+        // Until its exec, systemd's child is called "(hushwire)".
+        Some(process)
+            if (process.pid == 1 || process.name().trim_matches(['(', ')']) == "hushwire")
+                && is_starting() =>
+        {
             return Ok(());
         }
         Some(process) => format!("{} (process {})", process.name(), process.pid),
