@@ -174,6 +174,11 @@ impl Flags {
         self.value(WEB_LISTEN)?.rsplit_once(':')?.1.parse().ok()
     }
 
+    /// Returns true if no other flag follows the listen flag.
+    pub(crate) fn ends_with_listen_flag(&self) -> bool {
+        self.expanded.iter().rfind(|word| *word != "--").is_some_and(is_listen_flag)
+    }
+
     /// Returns true if the gossip uses TLS.
     pub(crate) fn has_tls(&self) -> bool {
         self.value(TLS_CONFIG).is_some_and(|path| !path.is_empty())

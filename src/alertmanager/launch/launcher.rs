@@ -2,7 +2,8 @@
 //!
 //! Normally the launcher execs Alertmanager. If the overlay is not usable yet, the launcher runs
 //! Alertmanager as a child instead, so that it can restart Alertmanager with the overlay address
-//! later. The launcher has no key and needs no capability.
+//! later. In a StatefulSet's pod it also stays, for the handover of the state. The launcher has no
+//! key and needs no capability.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -13,6 +14,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
+use super::handover::plan::Plan;
 use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
@@ -55,7 +59,9 @@ impl Launcher {
     /// Waits up to `wait` for the overlay, and then runs Alertmanager. Returns only with an error,
     /// such as when Alertmanager cannot be executed.
     pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
-        let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS))?;
+        // Go prints its stacks on SIGABRT, which the launcher would otherwise ignore as process 1.
+        let signals = STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain([Signal::ABORT]);
+        let signals = Blocked::new(signals)?;
         self.wait_for_overlay(wait, &signals);
         if let Some(hint) =
             container_hints::missing_overlay(&self.membership_sources, &self.deployment, wait)
@@ -156,7 +162,7 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, None, signals, || self.has_overlay())
+        supervisor::run(&mut command, None, None, signals, || self.has_overlay())
     }
 
     /// Starts Alertmanager on the overlay, at a step of a migration, or alone.
@@ -168,8 +174,9 @@ impl Launcher {
     ) -> io::Result<()> {
         let membership = checked_membership.as_ref().ok();
         let is_overlay_ready = membership.is_some_and(Membership::is_assigned);
-        let stays_as_parent = !is_overlay_ready && self.can_restart();
         let step = refusal.and_then(|refusal| refusal.fallback_step).or(self.migration);
+        let handover = self.plan_handover(membership.filter(|_| is_overlay_ready));
+        let stays_as_parent = (!is_overlay_ready || handover.is_some()) && self.can_restart();
 
         let mut command = self.command(stays_as_parent, signals);
         self.report_refusal(&mut command, refusal);
@@ -191,7 +198,14 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, membership, signals, || self.is_overlay_ready())
+        supervisor::run(&mut command, membership, handover, signals, || self.is_overlay_ready())
+    }
+
+    /// Returns `None` outside a StatefulSet, and in a migration, which keeps the pods in one
+    /// cluster.
+    fn plan_handover(&self, membership: Option<&Membership>) -> Option<Plan> {
+        let is_needed = matches!(self.deployment, Deployment::Pod(_)) && self.migration.is_none();
+        is_needed.then(|| Plan::new(&self.invocation.flags, membership))?
     }
 
     /// Returns the arguments to pass to [`Self::program`]. Without a membership, Alertmanager runs

@@ -3,6 +3,7 @@
 //!
 //! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`supervisor`]: stays as Alertmanager's parent, to restart it when the overlay is up
+//! - [`handover`]: carries the state between Kubernetes pods with and without hushwire
 //! - [`log`]: writes the messages of the launcher and the supervisor
 //! - [`container_hints`]: what a container's setup lacks
 //! - [`wrapper`]: the scripts in front of Alertmanager, and the flags that they may set
@@ -13,6 +14,7 @@
 //! - [`rehearsal`]: whether a restart would succeed
 
 mod container_hints;
+pub(crate) mod handover;
 pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
 pub(crate) mod log;

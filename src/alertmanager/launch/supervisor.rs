@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::handover::Handover;
+use super::handover::plan::Plan;
 use super::log::{log, warn};
 use super::rehearsal;
 use crate::alertmanager::membership::Membership;
@@ -41,15 +43,18 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// Alertmanager is stopped for the restart once `is_ready` returns true. `initial_membership` is
 /// the membership that Alertmanager's flags already contain, if any. If an interface gets that
-/// membership's address, no restart is needed.
+/// membership's address, no restart is needed. `handover` is for a pod of a StatefulSet.
 pub(super) fn run(
     command: &mut Command,
     initial_membership: Option<&Membership>,
+    handover: Option<Plan>,
     signals: &Blocked,
     is_ready: impl Fn() -> bool,
 ) -> io::Result<()> {
     let child = kill_on_parent_exit(command).spawn()?;
-    let mut member = ChildMember { child, signals, is_stopping: false, failed_rehearsal: None };
+    let handover = handover.map(Handover::start);
+    let mut member =
+        ChildMember { child, signals, handover, is_stopping: false, failed_rehearsal: None };
 
     let mut needs_restart = true;
     loop {
@@ -70,6 +75,7 @@ pub(super) fn run(
 struct ChildMember<'a> {
     child: Child,
     signals: &'a Blocked,
+    handover: Option<Handover>,
     /// True once the launcher itself has been told to stop.
     is_stopping: bool,
     /// The most recent rehearsal that failed.
@@ -89,9 +95,21 @@ impl ChildMember<'_> {
             && signal != Signal::CHILD
         {
             self.is_stopping |= STOP_SIGNALS.contains(&signal);
+            // SIGQUIT asks for the stacks of a process that hangs.
+            if let (Some(handover), Signal::TERM | Signal::INT) = (&mut self.handover, signal) {
+                handover.begin_stop();
+            }
             kill_process(Pid::from_child(&self.child), signal)?;
         }
-        self.child.try_wait()
+
+        let status = self.child.try_wait()?;
+        if let Some(handover) = &mut self.handover {
+            handover.reap();
+            if status.is_some() {
+                handover.finish();
+            }
+        }
+        Ok(status)
     }
 
     fn is_rehearsal_due(&self) -> bool {

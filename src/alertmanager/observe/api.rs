@@ -1,4 +1,4 @@
-//! Reads Alertmanager's status, metrics, alerts and flags from its HTTP API.
+//! Reads Alertmanager's status, metrics, alerts, silences and flags from its HTTP API.
 //!
 //! The responses are untrusted: any program can listen on the API's port, and anybody can post
 //! alerts. So [`crate::alertmanager::decoder`] parses them in a sandbox.
@@ -16,6 +16,7 @@ use super::listeners;
 use crate::alertmanager::decoder::Format;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::Alive;
+use crate::alertmanager::silence::Silence;
 use crate::sys::http::{self, Response};
 use crate::sys::timed_stream::TimedStream;
 
@@ -33,6 +34,10 @@ pub(crate) const METRICS: Format<Reply<Metrics>> = Format {
 };
 pub(crate) const ALERTS: Format<Reply<Vec<Alert>>> = Format {
     name: "alerts",
+    decode: |input, _| Reply::decode(input, |body| serde_json::from_slice(body).ok()),
+};
+pub(crate) const SILENCES: Format<Reply<Vec<Silence>>> = Format {
+    name: "silences",
     decode: |input, _| Reply::decode(input, |body| serde_json::from_slice(body).ok()),
 };
 pub(crate) const COMMAND_LINE: Format<Reply<String>> = Format {
@@ -143,6 +148,11 @@ impl Api {
     pub(crate) fn alerts(&self) -> io::Result<Vec<Labels>> {
         let alerts = self.fetch("/api/v2/alerts", &ALERTS)?;
         Ok(alerts.into_iter().map(|alert| alert.labels).collect())
+    }
+
+    /// Requests all silences, including the expired ones.
+    pub(crate) fn silences(&self) -> io::Result<Vec<Silence>> {
+        self.fetch("/api/v2/silences", &SILENCES)
     }
 
     /// Requests Alertmanager's flags, for a caller that cannot see the process. Returns `None` if

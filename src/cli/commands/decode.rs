@@ -28,6 +28,7 @@ pub(super) fn run(arguments: &DecodeInSandboxArgs, out: &mut dyn Write) -> Resul
         .or_else(|| api::STATUS.serve(format, out))
         .or_else(|| api::METRICS.serve(format, out))
         .or_else(|| api::ALERTS.serve(format, out))
+        .or_else(|| api::SILENCES.serve(format, out))
         .or_else(|| api::COMMAND_LINE.serve(format, out));
     Ok(served.ok_or_else(|| Failure::failed(format_args!("there is no format {format}")))??)
 }

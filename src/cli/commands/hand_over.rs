@@ -1,0 +1,43 @@
+//! `hushwire hand-over`: the launcher's child that exchanges Alertmanager's state with the pods
+//! that lack hushwire.
+
+use std::io::Write;
+
+use clap::{Args, ValueEnum};
+
+use super::Failure;
+use crate::alertmanager::launch::handover::exchange;
+use crate::alertmanager::launch::handover::plan::Plan;
+
+/// Exchange the state with the plain pods of a StatefulSet; the launcher runs this
+#[derive(Debug, Args)]
+pub(crate) struct HandOverArgs {
+    #[arg(value_parser = |text: &str| serde_json::from_str::<Plan>(text))]
+    plan: Plan,
+    direction: Direction,
+    /// Do not log again that the API is not open
+    #[arg(long)]
+    quiet: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Direction {
+    Take,
+    Give,
+}
+
+pub(super) fn run(arguments: &HandOverArgs, out: &mut dyn Write) -> Result<(), Failure> {
+    // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
+    let _ = rustix::thread::set_name(c"hushwire");
+    // If the container runs out of memory, the kernel should kill this process, not Alertmanager.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+
+    let result = match arguments.direction {
+        Direction::Take => exchange::take(&arguments.plan),
+        Direction::Give => exchange::give(&arguments.plan, || {
+            // If this fails, the launcher has stopped waiting.
+            let _ = out.write_all(b"\n").and_then(|()| out.flush());
+        }),
+    };
+    result.or_else(|reason| if arguments.quiet { Ok(()) } else { Err(Failure::failed(reason)) })
+}
