@@ -26,7 +26,7 @@ use crate::tunnel::{PrivateKey, PublicKey};
 /// Writes a private key for each replica to the directory NAME, which becomes the
 /// Secret "hushwire". Prints the public peer blocks, for the Helm chart at all
 /// sites. Existing keys are kept, so run it again to add a replica or to change an
-/// endpoint.
+/// endpoint. A .gitignore in the directory keeps the keys out of git.
 #[derive(Debug, Args)]
 #[command(
     verbatim_doc_comment,
@@ -74,9 +74,24 @@ pub(super) fn run(site: &InitSiteArgs, out: &mut dyn Write) -> Result<(), Failur
         (0..).zip(&site.endpoints).map(|(ordinal, endpoint)| Replica::new(site, ordinal, endpoint));
     let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
 
+    if let Some(key) = key_without_endpoint(site) {
+        return Err(Failure::failed(format_args!(
+            "{} has no endpoint\n\
+             The blocks would lock its replica out. Give one endpoint for each replica, or\n\
+             delete the key if you have removed its replica.",
+            key.display()
+        )));
+    }
+
     DirBuilder::new().recursive(true).mode(0o700).create(&site.name).map_err(|error| {
         Failure::failed(format_args!("cannot create the directory {}: {error}", site.name))
     })?;
+
+    // The directory is usually in a clone, beside files to commit. `*` also matches this file.
+    let ignore = Path::new(&site.name).join(".gitignore");
+    if !ignore.exists() {
+        fs::write(&ignore, "*\n").map_err(|error| cannot_write(&ignore, &error))?;
+    }
 
     let mut blocks = Vec::new();
     for replica in &replicas {
@@ -88,6 +103,15 @@ pub(super) fn run(site: &InitSiteArgs, out: &mut dyn Write) -> Result<(), Failur
         blocks.push(block(&replica.name, &keys, &replica.endpoints, &[replica.address]));
     }
     Ok(write!(out, "{}", blocks.join("\n"))?)
+}
+
+/// Returns the first key in the site's directory whose replica has no endpoint.
+fn key_without_endpoint(site: &InitSiteArgs) -> Option<PathBuf> {
+    let ordinal = |key: &Path| -> Option<usize> {
+        key.file_name()?.to_str()?.strip_suffix(".private.key")?.parse().ok()
+    };
+    let files = fs::read_dir(&site.name).ok()?.flatten().map(|entry| entry.path());
+    files.filter(|key| ordinal(key) >= Some(site.endpoints.len())).min_by_key(|key| ordinal(key))
 }
 
 struct Replica {
