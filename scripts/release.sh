@@ -10,7 +10,7 @@ set -euo pipefail
 readonly USAGE='usage: [ARCH=aarch64] scripts/release.sh [--no-advisories] [--verify] [--image NAME]
   --no-advisories  omits the check for known vulnerabilities, which needs GitHub
   --verify         builds the last commit again in another folder, and compares
-  --image NAME     the image for the examples in the chart; default: hushwire:VERSION
+  --image NAME     the image for the examples in the chart; by default they have none
   ARCH             an architecture other than that of this machine'
 
 main() {
@@ -96,7 +96,7 @@ chart() {
   cp --recursive config/kubernetes/chart "$work/hushwire"
   cp LICENSE "$work/hushwire"
   install -D -m 644 -t "$work/hushwire/examples" config/kubernetes/*.yaml
-  [[ -z $published ]] || sed -i "s|&image hushwire:.*|\&image $published|" "$work"/hushwire/examples/*
+  [[ -z $published ]] || sed -i "s|: &image .*|: \&image $published|" "$work"/hushwire/examples/*
   for tool in argocd flux; do
     install -D -m 644 -t "$work/hushwire/examples/gitops/$tool" "config/kubernetes/gitops/$tool"/*.yaml
   done

@@ -22,7 +22,7 @@ podAnnotations:
   cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
 extraInitContainers:
   - name: hushwire-launcher
-    image: &image hushwire:0.22.0 # in your registry
+    image: &image "" # such as registry.example.org/hushwire:0.22.0
     args: [install-launcher, /opt/hushwire]
     resources: &resources
       requests: {cpu: 10m, memory: 16Mi}

@@ -25,7 +25,8 @@ spec:
       cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
   initContainers:
     - name: hushwire-launcher
-      image: &image hushwire:0.22.0 # in your registry
+      # The API server refuses this list, but would accept an empty string.
+      image: &image [] # such as registry.example.org/hushwire:0.22.0
       args: [install-launcher, /opt/hushwire]
       resources: &resources
         requests: {cpu: 10m, memory: 16Mi}

@@ -5,9 +5,12 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseAllDocuments } from "yaml";
 
+// The resource is shipped with a list in place of the image, so that the API server refuses it unedited.
+const withImage = (text) => text.replace("&image []", "&image hushwire");
+
 const code = process.argv.slice(2).flatMap((file) =>
   // Kubernetes reads YAML 1.1, where 0400 is octal.
-  parseAllDocuments(readFileSync(file, "utf8"), { version: "1.1" }).map((document) => {
+  parseAllDocuments(withImage(readFileSync(file, "utf8")), { version: "1.1" }).map((document) => {
     const manifest = document.toJS();
     const { apiVersion, kind } = manifest;
     const models = apiVersion.includes(".") ? "@kubernetes-models/prometheus-operator" : "kubernetes-models";
