@@ -159,4 +159,39 @@ alertmanager:
           {{- if and .Release.IsUpgrade $configMap (not (lookup "v1" "ConfigMap" $namespace $configMap)) }}
             {{- fail (printf "the ConfigMap %s/%s is missing: install hushwire's chart first. %s" $namespace $configMap $later) }}
           {{- end }}
+
+          {{- /* The sites share one notification log, so an alert group must not have the same key at two of them. */}}
+          {{- $running := (lookup "v1" "ConfigMap" $namespace (default "hushwire" $configMap)).data | default dict }}
+          {{- $sites := list }}
+          {{- range (get $running "hushwire.toml" | fromToml).peer }}
+            {{- if toString .name | hasSuffix "-0" }}{{ $sites = trimSuffix "-0" .name | append $sites }}{{ end }}
+          {{- end }}
+          {{- if and (gt (len $sites) 1) (not (.Values.hushwire).sameTargets) }}
+            {{- $site := (get $running "hushwire-site.toml" | fromToml).site }}
+            {{- /* A Prometheus outside the stack has labels that we cannot see. */}}
+            {{- $labels := .Values.prometheus.enabled | ternary list (list "site") }}
+            {{- range $name, $value := .Values.prometheus.prometheusSpec.externalLabels }}
+              {{- if not (without $sites $site | has $value) }}{{ $labels = append $labels $name }}{{ end }}
+            {{- end }}
+            {{- $problem := empty $labels | ternary "Prometheus has no external label of its own" "" }}
+
+            {{- /* Visits each route. A child without group_by inherits it. The routes of another Secret are out of sight. */}}
+            {{- $config := and .Values.alertmanager.tplConfig .Values.alertmanager.stringConfig | default .Values.alertmanager.config }}
+            {{- if kindIs "string" $config }}{{ $config = tpl $config . | fromYaml }}{{ end }}
+            {{- $routes := list }}
+            {{- if and ($config).route (not (or $spec.useExistingSecret $spec.configSecret $spec.alertmanagerConfiguration)) }}
+              {{- $routes = list (deepCopy $config.route | mergeOverwrite (dict "group_by" list)) }}
+            {{- end }}
+            {{- range until (toJson $routes | splitList "{" | len) }}
+              {{- with first $routes }}
+                {{- $routes = default list .routes | compact | concat (rest $routes) }}
+                {{- $isApart := not (kindIs "slice" .group_by) }}
+                {{- range .group_by }}{{ $isApart = or $isApart (eq . "...") (has . $labels) }}{{ end }}
+                {{- if not (or $isApart $problem) }}{{ $problem = printf "group_by %v lacks the site label" .group_by }}{{ end }}
+              {{- end }}
+            {{- end }}
+            {{- with $problem }}
+              {{- fail (printf "\none site would not page for an alert that two have:\n%s\nGive Prometheus the external label `site: %s`, and add it to every group_by.\nIf all Prometheus servers watch the same targets, set hushwire.sameTargets=true" . $site) }}
+            {{- end }}
+          {{- end }}
         {{- end }}
