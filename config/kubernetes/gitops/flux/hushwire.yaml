@@ -14,6 +14,9 @@ spec:
   # In a rebuilt cluster, the installation fails until the stack's CRDs exist.
   install:
     remediation: {retries: -1}
-  # kustomization.yaml creates this ConfigMap, and adds the peers as `values`.
+  # A patch confuses a UDP and a TCP port with one number, and drops one when the ports change. Never force the stack.
+  upgrade:
+    force: true
+  # kustomization.yaml creates this ConfigMap, and adds the peers and the sidecar as `values`.
   valuesFrom:
     - {kind: ConfigMap, name: hushwire-chart}
