@@ -4,6 +4,13 @@ site: ""
 # The public peer blocks of all sites and machines, this site included, as TOML text. For example:
 #   --set-file peers.west=west.toml,peers.east=east.toml
 peers: {}
+# The chart refuses an upgrade that would lock a running site or VM out. To remove one, or to replace its lost keys, name
+# it for that upgrade only: --set replace=east, or --set 'replace={east,vm}'.
+replace: ""
+
+# The text of your values for the sidecar: --set-file sidecar=hushwire-sidecar.yaml. A hook shows the sidecar to the
+# cluster's admission policies, so that Helm fails before the operator deletes Alertmanager. Empty skips the hook.
+sidecar: ""
 
 # The name of the ConfigMap and of your Secret, and the prefix of all other objects. A second Alertmanager cluster in
 # one namespace needs another name.
@@ -36,15 +43,16 @@ service:
   # sites. hushwire does not protect the API: anyone who reaches it can create silences.
   apiPort: 0
 
-# Allows only the tunnel, Alertmanager's API and the metrics into the pods. It does not restrict egress. Policies add up:
-# beside a stricter one, this opens port 9093 to everyone unless `clients` is set. Alone, it blocks plaintext gossip, which
-# a migration in two rollouts needs.
+# Allows only the tunnel, Alertmanager's API and the metrics into the pods. It does not restrict egress. Alone, it
+# blocks plaintext gossip, which a migration in two rollouts needs.
 networkPolicy:
   enabled: false
+  # The first installation fails if one of your policies would block the tunnel. This skips that check.
+  skipLookup: false
   # Who may reach the tunnel besides this site's replicas, as `from` of a NetworkPolicy. Default: anyone. Unless
   # externalTrafficPolicy is Local, other sites arrive with the address of one of your nodes.
   peers: []
-  # Who may reach clientPorts. Default: anyone. A Prometheus that is missing here cannot send its alerts.
+  # Who may reach clientPorts; required. A Prometheus that is missing here cannot send its alerts.
   clients: []
   # Alertmanager, the operator's config reloader, and the sidecar's metrics.
   clientPorts: [9093, 8080, 9586]

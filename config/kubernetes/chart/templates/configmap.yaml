@@ -3,6 +3,12 @@
   {{- fail (printf "with extraConfig, hushwire.toml is not valid TOML: %s" .) }}
 {{- end }}
 {{- $name := .Values.name }}
+{{- /* `helm template`, and therefore Argo CD, sees no cluster. */}}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
+  {{- include "hushwire.refuseLockout" (dict "root" $ "running" .) }}
+{{- else }}
+  {{- if not .Values.networkPolicy.skipLookup }}{{ include "hushwire.refuseBlockedTunnel" . }}{{ end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,8 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $policy := .Values.networkPolicy }}
+{{- if not $policy.clients }}
+  {{- fail "\nnetworkPolicy.enabled needs networkPolicy.clients\nList Prometheus and each other client of Alertmanager's API there.\nWithout that list, the policy would open port 9093 to everyone." }}
+{{- end }}
 {{- $selector := include "hushwire.selector" . | fromYaml }}
 {{- $tunnel := list }}
 {{- range include "hushwire.replicas" . | fromJsonArray }}
@@ -33,7 +36,5 @@ spec:
         {{- range $policy.clientPorts | default (list 9093 8080 9586) }}
         - {protocol: TCP, port: {{ . }}}
         {{- end }}
-      {{- with $policy.clients }}
-      from: {{ toJson . }}
-      {{- end }}
+      from: {{ toJson $policy.clients }}
 {{- end }}

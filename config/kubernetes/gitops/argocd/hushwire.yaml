@@ -17,8 +17,10 @@ spec:
       helm:
         valueFiles:
           - /hushwire/hushwire-chart.yaml
-        # One entry for each site and VM.
         fileParameters:
+          # A PreSync hook shows the sidecar to the cluster's admission policies.
+          - {name: sidecar, path: /hushwire/hushwire-sidecar.yaml}
+          # One entry for each site and VM.
           - {name: peers.west, path: /hushwire/west.toml}
     - repoURL: https://git.example.org/gitops.git
       path: hushwire

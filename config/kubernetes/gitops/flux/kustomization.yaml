@@ -31,3 +31,9 @@ replacements:
       - select: {kind: HelmRelease, name: hushwire}
         fieldPaths: [spec.values.peers]
         options: {create: true}
+  # A hook shows the sidecar to the cluster's admission policies.
+  - source: {kind: ConfigMap, name: hushwire-sidecar, fieldPath: "data.[values.yaml]"}
+    targets:
+      - select: {kind: HelmRelease, name: hushwire}
+        fieldPaths: [spec.values.sidecar]
+        options: {create: true}
