@@ -24,7 +24,7 @@ main() {
   . scripts/lib/common.sh
 
   if [[ -n $kubeconfig ]]; then
-    programs jq:jq
+    programs git:git jq:jq
     scripts/image.sh
     KUBECONFIG=$kubeconfig exec tests/kubernetes/run.sh named
   fi
@@ -33,7 +33,7 @@ main() {
     exit 77
   fi
   findmnt --types cgroup2 >/dev/null || lacks 'The VM needs a mounted cgroup2 file system, beside those of cgroup v1'
-  programs ip:iproute2 iptables:iptables nft:nftables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
+  programs git:git ip:iproute2 iptables:iptables nft:nftables jq:jq openssl:openssl pgrep:procps catatonit:catatonit tcpdump:tcpdump
   conda_program kubeseal kubeseal
   conda_program sops go-sops
   conda_program age-keygen age

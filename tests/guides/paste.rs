@@ -74,7 +74,7 @@ fn assert_commands_do_no_harm(files: &[&str]) {
 fn commands_use_the_names_from_the_file() {
     let terminal = Terminal::new();
     let file = names("own-release");
-    for command in commands() {
+    for command in commands_for_the_cluster() {
         let has_example = command.contains("alerting") || command.contains("monitoring");
         assert!(!has_example, "this has a name of the examples:\n{command}");
         let outcome = terminal.paste(&[&file], &command);
@@ -86,7 +86,7 @@ fn commands_use_the_names_from_the_file() {
 fn commands_go_to_the_site_whose_file_was_loaded_last() {
     let terminal = Terminal::new();
     let files = [site_file("west", "west"), site_file("east", "east")];
-    for command in commands() {
+    for command in commands_for_the_cluster() {
         let outcome = terminal.paste(&[&files[0], &files[1]], &command);
         assert!(outcome.uses("east-namespace"), "this calls only {:?}:\n{command}", outcome.calls);
         let contexts = &outcome.contexts;
@@ -141,9 +141,7 @@ fn pages_load_the_file_before_they_use_it() {
         let (before, _) = page.split_once("-n ${AM_NAMESPACE:?}").expect(name);
         assert!(before.contains(load.trim()), "{name} does not load the file");
         assert!(before.contains("#create-hushwireenv)"), "{name} does not say how to create it");
-        // That page is for a single site.
-        let names_the_switch = before.contains("#with-several-sites)");
-        assert!(names_the_switch || name.contains("migration"), "{name} omits the other form");
+        assert!(before.contains("#with-several-sites)"), "{name} omits the other form");
     }
 }
 
@@ -176,6 +174,12 @@ fn commands() -> Vec<String> {
     commands.retain(|it| *it != guides::block("block:kubernetes-site-names"));
     assert!(!commands.is_empty());
     commands
+}
+
+/// Omits the commands that only write the release's name into a file.
+fn commands_for_the_cluster() -> Vec<String> {
+    let copies = ["block:kubernetes-copy", "block:kubernetes-gitops-copy"].map(guides::block);
+    commands().into_iter().filter(|command| !copies.contains(command)).collect()
 }
 
 /// Returns all shell blocks, and the inline commands with a name.

@@ -30,16 +30,20 @@ main() {
   in_background spare_stacks spare
   in_background later_sites west east
   in_background more_replicas lone grown
-  step 'the first of two sites gets hushwire, from one replica with a route prefix' first_site
+  in_background handover pair
+  step 'the first of two sites gets hushwire, from one replica with a route prefix, and keeps its silence' first_site
   step 'it pages while the second does not exist' first_site_alone
-  step 'the second site joins, and both keep their silences' at east second_site
+  step 'the second site joins with two replicas, and both keep their silences' at east second_site
   step "each site's receiver gets its pages once" new_sites_page_once
+  step "an export of the second site is imported into the first" at east import_into_west
   step 'a 40 kB silence crosses' large_silence
 
   step 'each Prometheus fires alerts for its own site' fire own
   step 'the checks of the guide pass' until_true checks
   step 'the runbooks reach status and doctor in a pod' until_true runbook block:runbook-pod-doctor
   step 'the chart refuses invalid values' invalid_values
+  step 'each values file gives the admission hook its sidecar' admission_hook
+  step 'git ignores the keys, and Kustomize reads them' keys_stay_out_of_git
   with_history step "the chart renders with the last release's defaults" old_defaults
   on_nodes step 'the packaged chart renders the same' packaged_chart
   step 'all recipes for the alerts render one file' recipes_share_one_file
@@ -52,6 +56,8 @@ main() {
   step "the community's chart is installed without keys" at solo start_without_keys
   step "each site's alerts are paged once" first_pages
   step 'each site gets its own clone' create_clones
+  step 'the chart and init-site refuse to lock a site out' in_clone west lockouts
+  step 'the guard requires the site label' in_clone west site_label
   step 'key rotation at the second site, and a rollback across it' in_clone east key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
   step 'the optional objects of the chart' optional_objects
@@ -91,6 +97,7 @@ main() {
   step 'meanwhile, stacks that get hushwire while alerts fire' join live_stack
   step 'meanwhile, stacks without a Prometheus' join spare_stacks
   step 'meanwhile, one replica gets more' join more_replicas
+  step 'meanwhile, two replicas without a volume' join handover
   on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
 }
@@ -106,6 +113,17 @@ live_stack() {
   on_nodes step 'it gets a second replica' at stored second_replica
   on_nodes step 'it then gets hushwire' at stored sidecars_with_volumes
   on_nodes step 'no silenced alert pages, and no earlier page repeats' at stored no_earlier_page_repeats
+}
+
+handover() {
+  use_other_names
+  on_nodes step 'they page in plaintext' at pair start_pair
+  on_nodes step 'a NetworkPolicy that would block the tunnel stops the installation' at pair blocking_policies
+  on_nodes step 'an admission policy against the sidecar stops it, and the pods stay' at pair admission_policy
+  on_nodes step 'they get hushwire in one rollout, with their silences and notification log' at pair pair_gets_hushwire
+  on_nodes step 'a restart hands nothing over' at pair pair_restarts
+  on_nodes step 'they lose hushwire in one rollout, with their silences and notification log' at pair pair_loses_hushwire
+  on_nodes step 'with a password on the API, no silence leaves the tunnel' at pair api_with_password
 }
 
 spare_stacks() {
@@ -125,6 +143,7 @@ spare_stacks() {
   on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd
   on_nodes step "Flux's files, in two commits" at spare two_commits flux
   on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
+  on_nodes step "Flux's release keeps the UDP port when the ports change" at spare with_helm_3 flux_changes_ports
 }
 
 later_sites() {

@@ -40,7 +40,7 @@ run_unedited() {
 # Gives the text on standard input the files and host names of the current site, and the stand-ins for the community's charts.
 for_site() {
   local edits="s#prometheus-community/#$CHARTS/#; s/[A-Z]*_VERSION/0.0.0/
-    s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/ hushwire\(-[a-z]*\.yaml\)/ $site\1/g"
+    s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/\( \|sidecar=\)hushwire\(-[a-z]*\.yaml\)/\1$site\2/g"
   [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
   is_one_of_two || edits+="; s/west/$site/g"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"

@@ -87,10 +87,10 @@ run_alone() {
   each has_not_restarted || fail 'a container was restarted'
 }
 
-# add_silence POD COMMENT: sets $silence to its id. $prefix is the route prefix, if there is one.
+# add_silence POD COMMENT: sets $silence to its id. $prefix is the route prefix, and $user is USER:PASSWORD@, if needed.
 add_silence() {
-  silence=$(k exec "$1" --container alertmanager -- amtool "--alertmanager.url=http://127.0.0.1:9093${prefix-}" \
-    silence add --author test --comment "$2" 'alertname="silenced"')
+  silence=$(k exec "$1" --container alertmanager -- amtool "--alertmanager.url=http://${user-}127.0.0.1:9093${prefix-}" \
+    silence add --duration 1d --author test --comment "$2" 'alertname="silenced"')
 }
 
 # Adds a silence, and waits until each pod has it.
@@ -107,6 +107,30 @@ has_silence() {
 has_only_silences() {
   api "$1" api/v2/silences |
     jq --exit-status 'map(select(.status.state == "active").comment) | debug | sort == ($ARGS.positional | sort)' --args "${@:2}"
+}
+
+# Saves the silences of the current site, for keeps_silences.
+remember_silences() {
+  began=$EPOCHSECONDS
+  silences "$POD-0" >"$site.silences"
+  jq --exit-status 'length > 0' "$site.silences"
+}
+
+# silences POD: prints all fields of its active silences.
+silences() {
+  local root=${prefix:+${prefix#/}/}
+  api "$1" "${root}api/v2/silences" | jq 'map(select(.status.state == "active"))'
+}
+
+has_remembered_silences() {
+  silences "$1" | jq --exit-status --slurpfile before "$site.silences" '$before[0] - . | debug == []'
+}
+
+# Expects that each pod has the remembered silences, and mutes the alert `silenced`, which has not paged since.
+keeps_silences() {
+  until_true each has_remembered_silences
+  until_true each is_silenced silenced
+  notified | jq --exit-status "map(select(.alertname == \"silenced\" and .time >= $began)) | debug == []" || fail 'a silenced alert was paged'
 }
 
 # hush POD ARGUMENT...

@@ -6,6 +6,11 @@ allow_plaintext() {
   watch pods '{.status.podIP}' >"$work/$site.addresses"
 }
 
+# Records the addresses of the site's pods, which have no hushwire. no_plaintext exempts only their packets.
+record_plain_pods() {
+  k get pods --selector 'app=alertmanager,!hushwire' --output 'jsonpath={range .items[*]}{.status.podIP}{"\n"}{end}' >>"$plain_addresses"
+}
+
 # recorded_addresses SITE...: prints what allow_plaintext has recorded. A node does not reuse an address during the test.
 recorded_addresses() {
   local name
@@ -24,7 +29,7 @@ no_plaintext_so_far() {
 }
 
 no_plaintext() {
-  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare stored east)"; then
+  if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare stored plain)"; then
     fail 'the nodes have seen gossip outside the tunnel'
   fi
 }

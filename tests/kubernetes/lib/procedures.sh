@@ -24,14 +24,15 @@ copy_files() {
     sed -i '/^extraArgs/,/cluster.label/d' "$site-sidecar.yaml"
   else
     guide block:kubernetes-copy
-    sed -i "s/west/$site/; s/release: monitoring/release: $stack_release/" "$site-chart.yaml"
+    sed -i "s/west/$site/" "$site-chart.yaml"
+    grep --fixed-strings "{release: $stack_release}" "$site-chart.yaml" || fail "the chart's values lack the release"
   fi
   set_image "$image"
 }
 
 # set_image IMAGE [FILE]
 set_image() {
-  sed -i "s|&image .*|\&image $1|" "${2:-$site-sidecar.yaml}"
+  sed -i "s|: &image .*|: \&image $1|" "${2:-$site-sidecar.yaml}"
 }
 
 # Prints the values of "Label the site" for the current site.
@@ -123,8 +124,12 @@ wait_of() {
 
 # rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.
 rotate_keys() {
+  local files
   guide_with_endpoints block:kubernetes-rotate-keys
   "$1"
+  files=$(cat "$site.toml" "$site"/*)
+  fails 0.private.key guide_with_endpoints block:kubernetes-withdraw-keys
+  [[ $(cat "$site.toml" "$site"/*) == "$files" ]] || fail 'the old keys were withdrawn before the Secret had the new ones'
   guide block:kubernetes-update-secret
   until_true each has_own_key
   guide block:kubernetes-rotation-check
@@ -157,11 +162,22 @@ stack_manifest() {
   h get manifest "$stack_release" | sed -e '/^ *$/d' -e "/^  'baseImage': |$/d"
 }
 
-# Installs a stack with the default of one replica, and with a silence whose comment is the site's name.
+# running_stack [REPLICAS]: installs a stack, by default with one replica. It has a silence whose comment is the site's name, for
+# an alert that fires. The next upgrade has two replicas.
 running_stack() {
+  edit_spec "replicas: ${1-null}"
   install_stack
+  record_plain_pods
   add_silence "$POD-0" "$site"
+  (($# == 0)) || until_true each has_silence
+  k exec --stdin receiver -- tee -a /alertmanager/metrics <<<'muted 1'
   edit_spec 'replicas: 2'
+}
+
+uninstall_from_stack() {
+  guide block:kubernetes-remove-sidecars
+  record_plain_pods
+  guide block:kubernetes-uninstall
 }
 
 # guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.

@@ -2,6 +2,7 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 prepare() {
+  local has_data
   passed=0 current=prepare watches=() cut_at='' shell=$BASHPID
   work=$(mktemp -d)
   exec 3>&1
@@ -10,6 +11,7 @@ prepare() {
   cd "$work" || exit
   cp -rL "$ROOT/config" .
   touch log
+  plain_addresses=$work/plain.addresses
   # Helm keeps nothing in the user's home.
   export HELM_CACHE_HOME=$work/helm HELM_CONFIG_HOME=$work/helm HELM_DATA_HOME=$work/helm
   # The user's image. Another tag shows that it replaces the image of the values.
@@ -25,9 +27,11 @@ prepare() {
   at live allow_plaintext
   at spare allow_plaintext
   [[ $MODE == own ]] || return 0
+  # The launcher tries the gossip port of a pod whose API does not answer yet. A refused connection carries no data.
+  has_data='ip[2:2] - ((ip[0] & 0xf) << 2) - ((tcp[12] & 0xf0) >> 2) != 0'
   for node in 1 2 3; do
     on-node "$node" ctr --namespace k8s.io images tag docker.io/{prom/alertmanager:latest,library/busybox:1.37} >/dev/null
-    on-node "$node" tcpdump -Z root -lni any 'port 9094 or net 172.29.94.0/24' >"plaintext$node" 2>"tcpdump$node" &
+    on-node "$node" tcpdump -Z root -lni any "udp port 9094 or (tcp port 9094 and $has_data) or net 172.29.94.0/24" >"plaintext$node" 2>"tcpdump$node" &
     until_true grep --quiet listening "tcpdump$node"
   done
 }

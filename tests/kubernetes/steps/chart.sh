@@ -15,7 +15,7 @@ optional_objects() {
     map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
   at east k create configmap rules --from-file rules.yml
 
-  edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true}'
+  edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true, clients: [{podSelector: {}}]}'
   guide block:kubernetes-update-chart-of-sites "$(port_option)"
   k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
@@ -55,6 +55,21 @@ invalid_values() {
   refused '172.29.94.10/32 is both in peers.east and in peers.west' --set-file peers.east=overlap.toml
   refused 'peers has no block named east-0' --set site=east
   refused 'sevice' --set sevice.type=NodePort
+  refused 'networkPolicy.enabled needs networkPolicy.clients' --set networkPolicy.enabled=true
+  refused 'the value sidecar has no container' --set sidecar=hushwire-sidecar.yaml
+}
+
+# Each shipped file lacks an image, and with one, gives the same hook.
+admission_hook() {
+  local file
+  { echo stack: && sed 's/^./  &/' config/kubernetes/stack-sidecar.yaml; } >umbrella.yaml
+  for file in config/kubernetes/{stack-sidecar,alertmanager-chart,prometheus-operator}.yaml umbrella.yaml; do
+    cp "$file" edited.yaml
+    refused 'has no valid image' --set-file sidecar=edited.yaml >&2
+    set_image "$image" edited.yaml
+    render --show-only templates/admission.yaml --set-file sidecar=edited.yaml | to_json
+  done >hooks.json
+  jq --slurp --exit-status 'length == 4 and (unique | length == 1) and (.[0].spec | .replicas == 0 and (.template.spec.volumes | length == 5))' hooks.json
 }
 
 # `helm upgrade --reuse-values` renders the new templates with the old defaults.

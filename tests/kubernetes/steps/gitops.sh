@@ -7,15 +7,16 @@ readonly REPOSITORY=../gitops
 
 # two_commits argocd|flux: adds hushwire to a running stack.
 two_commits() {
-  local examples=config/kubernetes/gitops/$1 import check
+  local examples=config/kubernetes/gitops/$1 check
   rm -rf $REPOSITORY
   mkdir -p $REPOSITORY/apps
   echo 'alertmanager: {alertmanagerSpec: {replicas: 2}}' >$REPOSITORY/spare-values.yaml
   sed /hushwire-sidecar/d "$examples/monitoring.yaml" >$REPOSITORY/apps/monitoring.yaml
   "sync_$1" monitoring
   rolled_out
-  write_names '' "$POD"
-  add_silence "$POD-0" "before $1"
+  write_names "$stack_release" "$POD"
+  add_shared_silence
+  remember_silences
 
   guide block:kubernetes-keys
   guide block:kubernetes-gitops-copy
@@ -26,26 +27,25 @@ two_commits() {
     fail 'the repository has a private key'
   fi
   fails 'not found' guide block:kubernetes-gitops-ready
-  "sync_$1" hushwire
+  forbid 'object.spec.template.spec.volumes.all(v, !has(v.hostPath))'
+  until_true is_forbidden '{name: a, hostPath: {path: /}}'
+  fails hushwire-admission-check "sync_$1" hushwire
+  fails 'not found' guide block:kubernetes-gitops-ready
+  k delete {validatingadmissionpolicybinding,validatingadmissionpolicy}/"$site"
+  until_true "sync_$1" hushwire
   guide block:kubernetes-gitops-ready
   k get podmonitors,prometheusrules --selector "release=$(k get alertmanagers --output 'jsonpath={..labels.release}')" \
     --output json | jq --exit-status '.items | length == 2'
 
   guide block:kubernetes-namespace
-  guide block:kubernetes-export
-  # The user types the import or the check before the tool has seen the commit.
+  # The user types the check before the tool has seen the commit.
   cp "$examples/monitoring.yaml" $REPOSITORY/apps
-  guide block:kubernetes-import-early 2>"$1.errors" &
-  import=$!
-  # Argo CD polls git, so its sync can come after kubectl has given up waiting for a pod.
-  [[ $1 != argocd ]] || until_true grep 'timed out' "$1.errors"
   wait_for_cluster &
   check=$!
   "sync_$1" monitoring
-  wait "$import" || fail "the import has failed: $(<"$1.errors")"
   wait "$check"
   each sees 2 || fail 'the check has passed on the old pods'
-  until_true each has_only_silences "before $1"
+  until_true each has_remembered_silences
 }
 
 # The pods come first, because Argo CD renders without the guard's lookups.
@@ -84,6 +84,15 @@ rebuilt_with_flux() {
   clear_site
 }
 
+# Flux patches as Helm 3 does. The chart needs no pods.
+flux_changes_ports() {
+  sync_flux hushwire
+  sed -i s/:51820/:51821/g $REPOSITORY/hushwire/spare.toml
+  sync_flux hushwire
+  k get service hushwire-spare-0 --output json | jq --exit-status '.spec.ports | map([.protocol, .port]) | sort == [["TCP", 51821], ["UDP", 51821]]'
+  clear_site
+}
+
 # two_clusters argocd|flux: one folder serves two new stacks, and one commit changes the peers of both.
 two_clusters() {
   local folder=$REPOSITORY/hushwire before
@@ -97,7 +106,7 @@ two_clusters() {
   "first_commit_$1"
   "add_east_$1"
   for site in west east; do
-    write_names '' "$POD"
+    write_names "$stack_release" "$POD"
     commit_stack "$1"
     sync_chart "$1"
     guide block:kubernetes-gitops-ready
@@ -190,10 +199,14 @@ sync_argocd() {
     [[ -z $path ]] || chart=("$REPOSITORY/$path")
     mapfile -t options < <(jq --raw-output --arg root $REPOSITORY '.helm |
       "--values=\($root)\(.valueFiles[] | ltrimstr("$values"))", (.fileParameters[]? | "--set-file=\(.name)=\($root)\(.path)")' <<<"$source")
-    helm template "$(jq --raw-output .metadata.name <<<"$application")" "${chart[@]}" "${options[@]}" --no-hooks \
+    helm template "$(jq --raw-output .metadata.name <<<"$application")" "${chart[@]}" "${options[@]}" --skip-tests \
       --values <(jq '.helm.valuesObject // {}' <<<"$source") \
       --kube-version 1.30.0 --namespace "$(jq --raw-output .spec.destination.namespace <<<"$application")"
-  done >"$site-$1.rendered"
+  done | to_json >all.json
+  # Helm's hooks run before the sync, and are deleted when they have succeeded.
+  jq 'select(.metadata.annotations["helm.sh/hook"])' all.json >hooks.json
+  jq 'select(.metadata.annotations["helm.sh/hook"] | not)' all.json >"$site-$1.rendered"
+  if [[ -s hooks.json ]]; then k create --filename hooks.json && k delete --filename hooks.json || return; fi
   k apply --server-side --filename "$site-$1.rendered"
 }
 
@@ -211,6 +224,8 @@ sync_flux() {
     object ConfigMap "$name" | jq --exit-status --raw-output '.data["values.yaml"]' >"$name.values"
     options+=(--values "$name.values")
   done
+  # Helm 4 applies on the server, where Flux ignores this field.
+  if [[ $(port_option) == --force ]] && jq --exit-status .spec.upgrade.force <<<"$release"; then options+=(--force); fi
   path=$(jq --raw-output .spec.chart.spec.chart <<<"$release")
   [[ $path == kube-prometheus-stack ]] || chart=("$REPOSITORY/$path")
   jq .spec.values <<<"$release" | h upgrade --install "$1" "${chart[@]}" "${options[@]}" --values -

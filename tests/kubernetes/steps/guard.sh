@@ -5,6 +5,8 @@ guard() {
   local before list
   before=$(stack_manifest && pod_ids)
   guard_refuses 'write yours after &image' 's/&image .*/\&image /'
+  cp config/kubernetes/stack-sidecar.yaml shipped.yaml
+  fails 'write yours after &image' with_values shipped.yaml own.yaml
   for list in volumes volumeMounts containers initContainers; do
     guard_refuses "move your $list to the end" '' "$list: [{name: ca}]"
   done

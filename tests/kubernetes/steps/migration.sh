@@ -31,12 +31,11 @@ migration() {
 }
 
 uninstall() {
-  guide block:kubernetes-export
+  POD=alertmanager remember_silences
   guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
-  guide block:kubernetes-import
   guide block:kubernetes-uninstall
   until_true each has_members 2
-  until_true each has_only_silences 'before the migration'
+  until_true each has_remembered_silences
   clear_site
   kill "${watches[-1]}"
   unset 'watches[-1]'

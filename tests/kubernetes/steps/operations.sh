@@ -10,7 +10,7 @@ key_rotation() {
   if grep --quiet --fixed-strings "$keys" east/*; then fail 'an old key is left'; fi
   h rollback hushwire "$revision"
   until_true each status_has '.configuration.reload_successful | not'
-  guide block:kubernetes-update-chart-of-sites
+  guide block:kubernetes-update-chart-of-sites --set replace=east
   until_true each status_has .configuration.reload_successful
   add_silence "$POD-1" 'after the rotation'
   until_true everywhere has_silence
@@ -75,7 +75,7 @@ scale_down() {
   rm east/2.private.key
   replica_keys_of_east | sed 's/ east.example.org:31832//' | run
   distribute
-  k get secret hushwire --output json | jq --exit-status '.data | keys == ["0.private.key", "1.private.key"]'
+  k get secret hushwire --output json | jq --exit-status '.data | keys == [".gitignore", "0.private.key", "1.private.key"]'
   until_true everywhere status_has '.peers | length == 3'
   check_every_site 4
   end_silences

@@ -37,7 +37,7 @@ expose_receiver() {
 # route and receiver are for the alerts that the test posts.
 route_by_site() {
   edit values "$(guide_block block:kubernetes-site-routes | sed "
-    s|# Your own routes.*|- {matchers: [posted = yes], group_by: [alertname], group_wait: 0s}|
+    s|# Your own routes.*|- {matchers: [posted = yes], group_by: [alertname, site], group_wait: 0s}|
     s|# Your own receivers.*|- {name: webhook, webhook_configs: [{url: 'http://receiver:8080/cgi-bin/hook'}]}|
     s|https://.*/west|http://west.example.org:$1/cgi-bin/hook|
     s|https://.*/east|http://east.example.org:31990/cgi-bin/hook|" | for_site)"
@@ -112,6 +112,7 @@ same_targets() {
   for site in west east; do
     edit values 'prometheus: {prometheusSpec: {externalLabels: null}}'
     edit values 'alertmanager: {config: null}'
+    edit values 'hushwire: {sameTargets: true}'
   done
   send_to_all
   for site in west east; do load_configuration; done

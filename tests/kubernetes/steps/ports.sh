@@ -56,7 +56,7 @@ plain_upgrades() {
 change_ports() {
   local values=${1%% *}
   echo "{site: solo, service: {${values//=/: }}}" >solo-chart.yaml
-  rm -r solo
+  rm -f solo/1.private.key
   run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* } >solo.toml"
   "${@:2}"
 }

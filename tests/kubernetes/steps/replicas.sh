@@ -188,7 +188,7 @@ replica_without_key() {
 replica_gets_key() {
   local before
   before=$(pod_ids)
-  guide_block block:kubernetes-add-replica-keys | sed 's/ >/ hushwire-west-3:51820&/' | run
+  guide_block block:kubernetes-add-replica-keys | sed 's/hushwire-west-2:51820/& hushwire-west-3:51820/' | run
   until_true each sees 4
   until_true each has_silence
   [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'

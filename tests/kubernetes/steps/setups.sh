@@ -47,6 +47,8 @@ has_three_endpoints() {
 
 start_plain_manifest() {
   in_namespace <config/pod/kubernetes/alertmanager.yaml >manifest.yaml
+  fails 'image: Required value' k apply --dry-run=server --filename manifest.yaml
+  set_image "$image" manifest.yaml
   k apply --filename manifest.yaml
 }
 

@@ -1,16 +1,15 @@
 # Sites get hushwire by the guide, alone, together or one after the other, and one leaves again.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-# The import gives the guide's own silence a new id.
 one_cluster() {
   running_stack
   guide block:kubernetes-keys
   copy_files
   guide block:kubernetes-silence-sidecars
-  guide block:kubernetes-export
+  remember_silences
   guide block:kubernetes-install
-  guide block:kubernetes-import-early
   check_result
+  keeps_silences
   fire_here alone-web web
   until_true guide block:kubernetes-targets
   end_silences
@@ -34,13 +33,12 @@ first_site() {
   prefix=/alerts running_stack
   guide block:kubernetes-sites-keys
   copy_files_for_two_sites
-  fails 'amtool: error' guide block:kubernetes-export
-  guide_block block:kubernetes-export | sed 's#:9093#&/alerts#' | run
+  prefix=/alerts remember_silences
   # The other steps expect no prefix.
   edit_spec 'routePrefix: null'
   add_sidecars_for_two_sites
-  guide block:kubernetes-import-early
   guide block:kubernetes-rollout
+  keeps_silences
   guide block:kubernetes-silence-members
   each has_image "$image" || fail 'the value does not set the image'
 }
@@ -63,28 +61,23 @@ first_site_alone() {
   helm_test_fails 'does not see east-0'
 }
 
-# second_site [CLUSTER_LABEL]: east joins without a change at west, and gets its own silence back by gossip.
+# second_site [CLUSTER_LABEL]: east has two replicas, and another cluster label. It joins without a change at west.
 second_site() {
   local before
   before=$(at west pod_ids && at west each config_hash)
-  running_stack
+  running_stack 2
   copy_files_for_two_sites
   (($# == 0)) || edit_spec "clusterLabel: $1"
   guide block:kubernetes-silence-sidecars
-  guide block:kubernetes-export
-  import_into_west
+  remember_silences
   add_sidecars_for_two_sites
   check_result
+  keeps_silences
   at west check_result
   end_silences
   until_true everywhere sees 4
   until_true everywhere has_only_silences west east
   [[ $(at west pod_ids && at west each config_hash) == "$before" ]] || fail 'west has changed'
-}
-
-# The file of east is loaded.
-import_into_west() {
-  guide_block block:kubernetes-import-ahead | sed "s/WEST_CONTEXT/west/; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
 }
 
 new_sites_page_once() {
@@ -126,8 +119,10 @@ later_site() {
 remove_site() {
   guide block:kubernetes-silence-members
   until_true at east each has_silence_of_ours true
+  at east remember_silences
   at east uninstall_from_stack
-  guide block:kubernetes-update-chart
+  at east keeps_silences
+  guide block:kubernetes-update-chart --set replace=east
   until_true each status_has '.peers | length == 1'
   until_true each sees 2
   until_true at east each has_members 2
@@ -137,10 +132,12 @@ remove_site() {
   everywhere has_alerts apart 2 || fail "a member still gets the other site's alerts"
 }
 
-uninstall_from_stack() {
+# A site with a protected API gives its export to west. This types that block with the file of east loaded.
+import_into_west() {
+  add_silence "$POD-0" exported
   guide block:kubernetes-export
-  guide block:kubernetes-remove-sidecars
-  allow_plaintext
-  guide block:kubernetes-import
-  guide block:kubernetes-uninstall
+  jq 'map(select(.comment == "exported") | .comment = "imported" | del(.id))' silences.json >edited
+  mv edited silences.json
+  guide_block block:kubernetes-import-ahead | sed "s/WEST_CONTEXT/west/; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
+  until_true everywhere has_only_silences west east exported imported
 }

@@ -65,6 +65,7 @@ api_with_tls() {
   copy_files
   guide block:kubernetes-install
   check_result
+  until_true each logs_once 'no silences are exchanged.*requires TLS'
   guide block:kubernetes-amtool-tls
   with_tls block:kubernetes-import
   with_tls block:kubernetes-export

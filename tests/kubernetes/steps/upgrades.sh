@@ -21,12 +21,14 @@ guide_of_last_release() {
 upgrade_from_last_release() {
   local before
   before=$(settings)
+  remember_silences
+  cp config/kubernetes/stack-sidecar.yaml west-sidecar.yaml
   set_image "$image"
   guide block:kubernetes-update-chart
   guide block:kubernetes-update-stack
   guide_block block:kubernetes-wait | sed "s/NEW_TEXT/$image/" | run
   each has_image "$image" || fail 'the site was not upgraded'
-  until_true each has_only_silences west
+  until_true each has_remembered_silences
   diff - <(settings) <<<"$before" || fail 'the upgrade has changed a setting'
 }
 

@@ -23,7 +23,7 @@ alertmanager:
       receiver: webhook
       routes:
         # For the alerts that the test posts itself.
-        - {matchers: [posted = yes], group_by: [alertname], group_wait: 0s}
+        - {matchers: [posted = yes], group_by: [alertname, site], group_wait: 0s}
         - {matchers: [alertname =~ Tick|silenced], group_by: ["..."]}
     receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook"}]}]
 prometheus:
@@ -33,3 +33,5 @@ prometheus:
     additionalAlertManagerConfigs: []
 # Not in the real chart: three replicas get a new alert every 10 s, and Prometheus discovers the sidecars by their label.
 live: false
+# Not in the real chart: the Secret `web` gives the API the user `a`, with the password `password`.
+password: false

@@ -48,7 +48,9 @@ data:
   test.yml: |
     groups:
       - {name: test, rules: [{alert: Failing, expr: "last_over_time(failing[5m])"}]}
-      {{- if .Values.live }}
+      {{- if not .Values.live }}
+      - {name: muted, rules: [{alert: silenced, expr: "last_over_time(muted[1h])"}]}
+      {{- else }}
       - name: live
         interval: 10s
         rules:

@@ -1,12 +1,13 @@
 {{- $spec := .Values.alertmanager.alertmanagerSpec }}
 {{- $resource := include "resource" . }}
 {{- $name := print "alertmanager-" $resource }}
-{{- $defaults := dict "name" $name "clusterLabel" (print .Release.Namespace "/" $resource) }}
+{{- $defaults := dict "name" $name "clusterLabel" (print .Release.Namespace "/" $resource) "password" .Values.password }}
 {{- /* The real chart shortens the name in the same way. */}}
 {{- define "resource" }}{{ print .Release.Name "-kube-prometheus-stack" | trunc 26 | trimSuffix "-" }}-alertmanager{{ end }}
 {{- define "generated" }}
 {{- $prefix := trimSuffix "/" .routePrefix }}
 {{- $scheme := empty .web | ternary "HTTP" "HTTPS" }}
+{{- $headers := empty .password | not | ternary (list (dict "name" "Authorization" "value" (b64enc "a:password" | print "Basic "))) list | toJson }}
 name: alertmanager
 image: prom/alertmanager:{{ .image.tag }}
 args:
@@ -15,7 +16,7 @@ args:
   - --cluster.listen-address={{ if or (gt (int .replicas) 1) .forceEnableClusterMode }}[$(POD_IP)]:9094{{ end }}
   - --web.listen-address=:9093
   - --web.route-prefix={{ .routePrefix }}
-  {{- if .web }}
+  {{- if or .web .password }}
   - --web.config.file=/etc/alertmanager/web/config.yml
   {{- end }}
   - --cluster.peer-name=$(POD_NAME)
@@ -27,13 +28,13 @@ args:
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093, scheme: {{ $scheme }}}, timeoutSeconds: 3, failureThreshold: 10}
-readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093, scheme: {{ $scheme }}}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
+livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093, scheme: {{ $scheme }}, httpHeaders: {{ $headers }}}, timeoutSeconds: 3, failureThreshold: 10}
+readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093, scheme: {{ $scheme }}, httpHeaders: {{ $headers }}}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
   - {name: config-out, mountPath: /etc/alertmanager/config_out, readOnly: true}
   - {name: {{ .name }}-db, mountPath: /alertmanager}
-  {{- if .web }}
+  {{- if or .web .password }}
   - {name: web, mountPath: /etc/alertmanager/web, readOnly: true}
   {{- end }}
   {{- range .volumeMounts }}
@@ -94,6 +95,9 @@ spec:
             {{- with $spec.web }}
             # The operator generates config.yml. Here, the Secret has it beside the key.
             - {name: web, secret: {secretName: {{ .tlsConfig.keySecret.name }}}}
+            {{- end }}
+            {{- if .Values.password }}
+            - {name: web, secret: {secretName: web}}
             {{- end }}
             {{- range $spec.volumes }}
             - {{ toJson . }}

@@ -1,0 +1,110 @@
+# Slips that would lose a site, a page or a key. Each is refused, and changes nothing.
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+
+# In the clone of west, with two sites running.
+lockouts() {
+  local before
+  before=$(deployed)
+  fails 'would lock east out, because peers lacks east-0' guide block:kubernetes-update-chart
+  guide block:kubernetes-update-chart --set replace=east --dry-run=server >/dev/null
+
+  # This clone lacks the directory east, so init-site creates new keys.
+  guide_part block:kubernetes-sites-keys 'init-site east'
+  fails 'would lock east out, because east-0 has none of its running keys' guide block:kubernetes-update-chart-of-sites
+  fails 'would lock east out' guide block:kubernetes-update-chart-of-sites --set replace=west
+  guide block:kubernetes-update-chart-of-sites --set replace=east --dry-run=server >/dev/null
+  rm -r east
+  cp "$work/east.toml" .
+
+  guide_block block:kubernetes-update-chart-of-sites | for_site | at east fails 'this cluster is the site east, not west' run_unedited
+  guide_block block:kubernetes-replica-keys-of-sites | sed 's/ west.example.org:3182[12]//g' | fails 'west/1.private.key has no endpoint' run
+  [[ $(deployed) == "$before" ]] || fail 'a refusal has changed something'
+}
+
+# Prints the revisions of both sites' releases, their keys, and the file of west.
+deployed() {
+  local site
+  for site in west east; do
+    h list --output json | jq --compact-output 'map([.name, .revision])'
+    k get secret/hushwire configmap/hushwire --output 'jsonpath={.items[*].data}'
+  done
+  cat west.toml
+}
+
+site_label() {
+  local before route='alertmanager: {config: {route: '
+  before=$(deployed)
+  label_refused 'Prometheus has no external label of its own' 'prometheus: {prometheusSpec: {externalLabels: null}}'
+  label_refused 'Prometheus has no external label of its own' 'prometheus: {prometheusSpec: {externalLabels: {site: east}}}'
+  label_refused 'group_by [namespace] lacks the site label' "$route{group_by: [namespace]}}}"
+  label_refused 'group_by [] lacks the site label' "$route{group_by: null}}}"
+  label_refused 'group_by [job] lacks the site label' "$route{routes: [{receiver: webhook}, {routes: [{group_by: [job]}]}]}}}"
+  with_values west-sidecar.yaml own.yaml --dry-run=server --set hushwire.sameTargets=true >/dev/null
+  echo "{$route{group_by: [cluster], routes: [{group_by: ['...']}]}}}, prometheus: {prometheusSpec: {externalLabels: {cluster: a}}}}" >own.yaml
+  with_values west-sidecar.yaml own.yaml --dry-run=server >/dev/null
+  [[ $(deployed) == "$before" ]] || fail 'a refusal has changed something'
+}
+
+# label_refused TEXT VALUES
+label_refused() {
+  echo "$2" >own.yaml
+  fails "$1" with_values west-sidecar.yaml own.yaml
+}
+
+# Before the chart is installed, beside a running stack. The test clusters enforce no policy.
+blocking_policies() {
+  local ours='podSelector: {matchLabels: {app: alertmanager}}' tunnel='ports: [{protocol: UDP, port: 51820}]'
+  # This is like the policy of kube-prometheus.
+  local closed="$ours, ingress: [{ports: [{port: 9093}]}, {from: [{$ours}], ports: [{protocol: UDP, port: 9094}]}]"
+  policy_refused ingress "$closed"
+  policy_refused ingress 'podSelector: {}'
+  policy_refused ingress 'podSelector: {matchExpressions: [{key: app, operator: NotIn, values: [web]}]}'
+  policy_refused ingress "$ours, ingress: [{from: [{podSelector: {matchLabels: {app: prometheus}}}]}]"
+  policy_refused ingress "$closed" "podSelector: {matchLabels: {app: web}}, ingress: [{$tunnel}]"
+  policy_refused egress "$ours, policyTypes: [Egress], egress: [{ports: [{protocol: UDP, port: 53}]}]"
+  try_install --set networkPolicy.skipLookup=true
+
+  policy_accepted 'podSelector: {matchLabels: {app: web}}'
+  policy_accepted 'podSelector: {}, ingress: [{from: [{podSelector: {}}]}]'
+  policy_accepted "$ours, ingress: [{ports: [{protocol: UDP, port: 50000, endPort: 60000}]}]"
+  policy_accepted "$closed" "$ours, ingress: $(guide_block block:kubernetes-admit | values_to_json | jq -c .alertmanager.networkPolicy.additionalIngress)"
+  apply_policies "$closed"
+  guide_block block:kubernetes-own-policy >own-policy.yaml
+  try_install --values own-policy.yaml
+  k delete networkpolicies --all
+}
+
+# policy_refused DIRECTION SPEC...
+policy_refused() {
+  apply_policies "${@:2}"
+  fails "no policy allows $1 on port 51820" guide_part block:kubernetes-install 'install hushwire'
+  fails 'not found' h status hushwire
+}
+
+policy_accepted() {
+  apply_policies "$@"
+  try_install
+}
+
+try_install() {
+  pick block:kubernetes-install 'install hushwire' | sed "s/\$/ --dry-run=server $*/" | run >/dev/null
+}
+
+# apply_policies SPEC...: replaces the policies of the site.
+apply_policies() {
+  local spec
+  k delete networkpolicies --all
+  for spec; do
+    k create --filename - <<<"{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {generateName: own-}, spec: {$spec}}"
+  done
+}
+
+keys_stay_out_of_git() {
+  local clone
+  clone=$(mktemp -d "$PWD/clone.XXXXXX")
+  cp -r west west.toml "$clone"
+  git -C "$clone" init --quiet
+  [[ $(git -C "$clone" status --porcelain --untracked-files=all) == '?? west.toml' ]] || fail 'git sees the keys'
+  echo 'secretGenerator: [{name: hushwire, files: [west/0.private.key, west/1.private.key]}]' >"$clone/kustomization.yaml"
+  kubectl kustomize "$clone" | to_json | jq --exit-status --rawfile key west/1.private.key '.data["1.private.key"] | gsub("\n"; "") | @base64d == $key'
+}
