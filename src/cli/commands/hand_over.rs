@@ -1,4 +1,4 @@
-//! `hushwire hand-over`: the launcher's child that exchanges Alertmanager's state with the pods
+//! `hushwire hand-over-gossip`: the launcher's child that exchanges Alertmanager's state with the pods
 //! that lack hushwire.
 
 use std::io::Write;

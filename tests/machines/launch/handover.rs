@@ -315,7 +315,7 @@ fn launcher_outlives_its_second_child_and_ends_as_alertmanager_does() {
     let status = |pod: &mut Pod<'_>| wait_for("the end", seconds(60), || pod.process.ended()).0;
 
     let mut new = Pod::launched(&lab, 2, &tunnel, &[]);
-    kill_child(&new, "hand-over");
+    kill_child(&new, "hand-over-gossip");
     new.wait_for_end_of_taking();
     new.silence();
     let silences = new.silences();

@@ -5,7 +5,7 @@
 //! state of the plain pods of its StatefulSet, and a pod that stops gives its state to them.
 //!
 //! This file is the launcher's side, which never reads a byte from another pod. A child process,
-//! `hushwire hand-over`, does the rest:
+//! `hushwire hand-over-gossip`, does the rest:
 //!
 //! - [`plan`]: the addresses that the launcher passes to the child
 //! - [`exchange`]: takes or gives the state, if the member's own API is open
@@ -93,6 +93,10 @@ impl Handover {
 
 fn spawn(arguments: &[&str], plan: &Plan, output: Stdio) -> io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("hushwire").arg("hand-over").arg(serde_json::to_string(plan)?).args(arguments);
+    command
+        .arg0("hushwire")
+        .arg("hand-over-gossip")
+        .arg(serde_json::to_string(plan)?)
+        .args(arguments);
     kill_on_parent_exit(command.stdin(Stdio::null()).stdout(output)).spawn()
 }
