@@ -27,9 +27,6 @@ pub(crate) fn failures(output: &Output) -> Vec<String> {
         } else if line == "  - clock not checked: it has sent no report" {
             // A slow or lossy link causes that line, and so does another WireGuard.
             is_failure = false;
-        } else if line.starts_with("  - strict is off: ") {
-            // That is a state, and no omitted check.
-            is_failure = false;
         } else if line.starts_with("  - ") {
             failures.push(format!("{subject}: not checked"));
         } else if let Some(cause) = line.strip_prefix("      see hushwire(8), ") {
