@@ -138,6 +138,10 @@ docker_live_cluster() {
   on_each counts_members 2
   use_machine 2 && move_project_as_printed
   finish_container_migration
+  # As the Ansible role asks.
+  succeeds sh -c 'cat /etc/hushwire/hushwire.toml | CREDENTIALS_DIRECTORY=/etc/hushwire hushwire check --config /dev/stdin --json \
+    --member docker:monitoring/alertmanager'
+  said '"configured": true'
   check_docker_cluster
   use_machine 2 && is_healthy block:healthy-summary
 
