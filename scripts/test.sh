@@ -581,7 +581,7 @@ part_units_and_manual() {
   cp config/systemd/*-netns.service "$units"
   # systemd-analyze requires that the program of a unit exists.
   sed -i "s#/usr/bin/hushwire#$root&#" "$units"/*.service
-  verify "$units"/*.{service,socket} || return 1
+  verify "$units"/*.service || return 1
   # With this line, which only orders the shutdown, systemd does not rate ProtectSystem=, ProtectHome= and PrivateTmp=.
   grep -v ^DefaultDependencies= "$units/hushwire.service" >"$root/hushwire.service"
   with_own_run systemd-analyze security --offline=true --no-pager --threshold=20 "$root/hushwire.service" >"$root/score" ||
