@@ -217,7 +217,8 @@ class Host:
     def restore(self, options: str = "") -> list[Line]:
         """Gives Alertmanager its own cluster flags back."""
         is_container = self.kind in CONTAINERS
-        lines = self.container(None) if is_container else self.do(f"hushwire detach {self.unit} --restore {options}".strip())
+        command = f"hushwire detach {self.unit} --restore {options}".strip()
+        lines = self.container(None) if is_container else self.do(command)
         return beginning(lines, State.NO_LAUNCHER)
 
 
