@@ -114,7 +114,7 @@ fn page_upgrades_and_repairs_the_sidecar() {
     assert_has_silence(lab.machine(1));
 }
 
-/// Such a file has its storage in the image's anonymous volume.
+/// Without a data volume, the storage is in the image's anonymous volume.
 #[test]
 fn silences_survive_the_replacement_of_a_file_without_a_data_volume() {
     let lab = Lab::new(2);

@@ -1,5 +1,5 @@
-//! `hushwire hand-over-gossip`: the launcher's child that exchanges Alertmanager's state with the pods
-//! that lack hushwire.
+//! `hushwire hand-over-gossip`: the launcher's child that exchanges Alertmanager's state with the
+//! pods that lack hushwire.
 
 use std::io::Write;
 

@@ -28,7 +28,7 @@ struct Member {
     cookie: u64,
 }
 
-/// What one poll has seen in the namespace of the interface.
+/// The result of one poll in the namespace of the interface.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Observation {
     member: Option<Member>,
