@@ -64,8 +64,11 @@ fn refuse_taken_port(config: &Config, service_path: &Path) -> Result<(), Errors>
         return Ok(());
     }
 
-    let is_starting =
-        || Unit::find(service_path).is_some_and(|unit| unit.active_state() == "activating");
+    // A service that keeps failing spends its delay between two attempts in `ExecStopPost=`.
+    let is_starting = || {
+        let state = Unit::find(service_path).map(|unit| unit.active_state());
+        matches!(state.as_deref(), Some("activating" | "deactivating"))
+    };
     let sockets = listeners::all().into_iter();
     let mut sockets = sockets.filter(|socket| !socket.is_tcp && socket.address.port() == port);
     let owner = match sockets.find_map(|socket| socket.process) {
