@@ -132,8 +132,8 @@
     - _hushwire_plan.moving != [] and inventory_hostname in _hushwire_plan.running
     - _hushwire_plan.running | length > 1 or _hushwire_report.member.state == 'outside'
 
-- name: Require that a member without a cluster reaches the other machines
-  ansible.builtin.shell: >- # noqa: command-instead-of-shell
+- name: Require that a member without a cluster reaches the other machines # noqa: command-instead-of-shell
+  ansible.builtin.shell: >-
     hushwire wait --peers {{ _hushwire_order | length - 1 }} --timeout 60 {{ _hushwire_or_name_endpoint }}
   changed_when: false
   when: _hushwire_report.member.state == 'alone'
