@@ -63,7 +63,7 @@ faults() {
   notifies 10.99.0.2:9094
   is_member
   succeeds dpkg --remove hushwire
-  notifies ''
+  notifies "${port_after_removal-}"
   power_off
   boot
   notifies ''
