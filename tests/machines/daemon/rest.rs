@@ -35,7 +35,9 @@ fn with_container<'lab>(lab: &'lab Lab, container: &Machine) -> ([Tunnel<'lab>; 
     docker.says(Answer::Runs(container.pid()));
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
     let tunnels = [(1, HEAD), (2, "")].map(|(number, head)| {
-        let file = shared_file(head, &identities);
+        // Under `strict`, the parent does not rest while the member is down.
+        let head = format!("{head}\n[filter]\nallow = [\"all\"]\nstrict = false\n");
+        let file = shared_file(&head, &identities);
         let mut tunnel = Tunnel::start(lab.machine(number), &identities[number - 1], &file);
         tunnel.wait_until_attached();
         tunnel
