@@ -56,9 +56,15 @@ first_site_alone() {
   k exec "$POD-0" --container alertmanager -- sh -c 'find /etc /opt /var /proc/*/root/etc || true' >files
   grep /opt/hushwire/hushwire files
   if grep private.key files; then fail "Alertmanager's container sees a key"; fi
-  if hush "$POD-0" doctor >doctor.out; then fail 'doctor does not miss the second site'; fi
-  grep "kubectl -n west " doctor.out || fail "no kubectl command in: $(<doctor.out)"
+  # The sidecars resolve the new names only at their next attempt.
+  until_true doctor_misses_second_site
   helm_test_fails 'does not see east-0'
+}
+
+doctor_misses_second_site() {
+  if hush "$POD-0" doctor >doctor.out; then fail 'doctor does not miss the second site'; fi
+  cat doctor.out
+  grep "kubectl -n west " doctor.out
 }
 
 # second_site [CLUSTER_LABEL]: east has two replicas, and another cluster label. It joins without a change at west.
