@@ -7,13 +7,17 @@ use std::time::Duration;
 
 use crate::alertmanager::flags::Flags;
 
+/// How long each member waits for the notification of the member before it.
+pub(crate) const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
+pub(crate) const DEFAULT_PEER_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// The interval of Alertmanager's failure probes. A silent member is declared dead after five to
 /// seven intervals. From then on, the other members no longer wait for it before they notify.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval of the full state exchange, which must repair lost gossip within Alertmanager's
-/// peer timeout of 15 s.
-pub(crate) const PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
+/// The limits for the interval of the full state exchange. The lower one bounds the traffic.
+const MIN_PUSH_PULL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long Alertmanager keeps reconnecting to a failed member. This is short because a member that
 /// restarts without a leave message still counts as failed, and is sent the full state at each
@@ -32,12 +36,19 @@ pub(crate) fn missing(operator_flags: &Flags) -> Vec<String> {
     let timers = [
         ("--cluster.probe-interval", probe_interval),
         ("--cluster.probe-timeout", probe_timeout),
-        ("--cluster.pushpull-interval", PUSH_PULL_INTERVAL),
+        ("--cluster.pushpull-interval", push_pull_interval(operator_flags)),
         ("--cluster.reconnect-interval", RECONNECT_INTERVAL),
         ("--cluster.reconnect-timeout", RECONNECT_TIMEOUT),
     ];
     let unset = timers.into_iter().filter(|(name, _)| operator_flags.value(name).is_none());
     unset.map(|(name, value)| flag(name, value)).collect()
+}
+
+/// Returns the interval of the full state exchange: a third of the peer timeout, so that an exchange
+/// repairs lost gossip before the next member notifies.
+pub(crate) fn push_pull_interval(operator_flags: &Flags) -> Duration {
+    let peer_timeout = operator_flags.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
+    (peer_timeout / 3).clamp(MIN_PUSH_PULL_INTERVAL, MAX_PUSH_PULL_INTERVAL)
 }
 
 fn flag(name: &str, value: Duration) -> String {
@@ -59,6 +70,15 @@ mod tests {
     use std::ffi::OsString;
 
     use super::*;
+
+    #[test]
+    fn state_is_exchanged_three_times_within_the_peer_timeout() {
+        for (timeout, interval) in [("5s", "1666ms"), ("9s", "3s"), ("1m", "5s"), ("0s", "500ms")] {
+            let flags = Flags::parse(&[format!("{PEER_TIMEOUT}={timeout}").into()]);
+            let expected = format!("--cluster.pushpull-interval={interval}");
+            assert!(missing(&flags).contains(&expected), "{timeout}");
+        }
+    }
 
     #[test]
     fn probe_timer_fits_the_one_that_the_operator_has_set() {

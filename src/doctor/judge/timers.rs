@@ -43,7 +43,8 @@ fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
     let mut defaults = vec![(PROBE, DEFAULT_PROBE_INTERVAL)];
     // Warn of the default push/pull interval only if the state is known to be small. A large state
     // justifies the longer interval, and an unmeasured state (size 0) may be large.
-    if state_size > 0 && traffic(state_size, timers::PUSH_PULL_INTERVAL) <= TRAFFIC_THRESHOLD {
+    if state_size > 0 && traffic(state_size, timers::push_pull_interval(flags)) <= TRAFFIC_THRESHOLD
+    {
         defaults.push((PUSH_PULL, DEFAULT_PUSH_PULL_INTERVAL));
     }
 
