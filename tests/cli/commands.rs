@@ -173,17 +173,21 @@ fn bad_usage_exits_2() {
 }
 
 #[test]
-fn keygen_points_to_the_commands_that_create_keys() {
-    let output = hushwire(&["keygen"]);
-    assert_code(&output, 2);
-    let said = text(&output.stderr);
-    assert!(said.contains("did you mean 'init' or 'genkey'?"), "{said}");
-    assert!(said.contains("hushwire --foreground keygen"), "{said}");
+fn unknown_word_starts_no_daemon() {
+    for word in ["logs", "peers", "why", "test", "bad name"] {
+        let output = hushwire(&[word]);
+        assert_code(&output, 2);
+        let said = text(&output.stderr);
+        assert!(said.contains(&format!("unrecognized subcommand '{word}'")), "{said}");
+        assert_eq!(said.contains(&format!("hushwire --foreground {word}")), word != "bad name");
+    }
 }
 
 #[test]
 fn invalid_interface_name_is_reported_as_an_argument() {
-    for arguments in [&[""][..], &["lo"], &["bad name"], &["status", "--interface", "a/b"]] {
+    for arguments in
+        [&["-f", ""][..], &["-f", "lo"], &["bad name 0"], &["status", "--interface", "a/b"]]
+    {
         let output = hushwire(arguments);
         assert_code(&output, 2);
         let error = text(&output.stderr);
