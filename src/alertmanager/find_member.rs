@@ -200,6 +200,6 @@ fn advertises_published_port(process: Process, config: &Config) -> bool {
         && process.in_its_netns(|| membership::is_assigned(address)) == Some(false)
 }
 
-fn is_on_overlay(process: Process, config: &Config) -> bool {
+pub(crate) fn is_on_overlay(process: Process, config: &Config) -> bool {
     process.flags().listen_address().is_some_and(|address| config.is_in_overlay(address.ip()))
 }

@@ -21,6 +21,8 @@ pub(crate) struct Host {
     /// A hint to append to the advice on starting hushwire. Empty unless the start command needs
     /// systemd, and systemd is not running.
     pub(crate) systemd_hint: &'static str,
+    /// True if the unit is disabled and no Alertmanager relies on it, as after a rollback.
+    pub(crate) is_unused: bool,
 
     // Observed while hushwire runs.
     /// hushwire's unit, if it would not start at the next boot.

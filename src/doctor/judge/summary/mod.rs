@@ -16,6 +16,8 @@ use crate::doctor::facts::alertmanager::{Alertmanager, State};
 use crate::doctor::facts::{Facts, Observations};
 use crate::doctor::finding::Summary;
 
+const NOTHING_ATTACHED: &str = "nothing is attached to hushwire";
+
 pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) -> Summary {
     if seen.host.run_container.is_some() {
         return Summary::unknown("run this in the container");
@@ -32,6 +34,7 @@ pub(super) fn summarize(facts: &Facts, seen: &Observations, checks: &[Check]) ->
         encrypted: encrypted::answer(facts, config, seen, &local),
         members: members::answer(facts, config, seen, &local),
         next_start: match config.interface.has_alertmanager {
+            true if seen.host.is_unused => NOTHING_ATTACHED.to_owned(),
             true => next_start::answer(facts, seen, checks),
             false => next_start::without_member(checks),
         },
@@ -91,6 +94,7 @@ impl<'a> LocalMember<'a> {
             }
             _ => Err(netns_error.unwrap_or(match facts.status() {
                 _ if seen.host.is_unprivileged => "run this as root",
+                None if seen.host.is_unused => NOTHING_ATTACHED,
                 None => "hushwire is not running, and no Alertmanager was found",
                 Some(_) => "no Alertmanager is on the overlay",
             })),

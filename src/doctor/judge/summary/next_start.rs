@@ -247,6 +247,17 @@ mod tests {
     }
 
     #[test]
+    fn disabled_unit_is_no_risk_after_a_rollback() {
+        let findings = after(|scene| {
+            scene.stop();
+            scene.seen.host.disabled_unit = Some("hushwire".into());
+            scene.seen.host.is_unused = true;
+        });
+        assert_eq!(findings.summary.next_start, "nothing is attached to hushwire");
+        assert_eq!(findings.summary.members, "unknown; nothing is attached to hushwire");
+    }
+
+    #[test]
     fn restart_policy_of_a_pod_is_not_in_doubt() {
         let [.., sidecar, pod] = Deployment::all_but_hosts().map(|deployment| {
             answer(|scene| {
