@@ -218,10 +218,14 @@ causes! {
     }
     DifferentFile = "different_file", Identified, "Different files", SharePeerBlocks {
         message: "{machine} runs with a different configuration file than {peer}",
-        // Say only that the texts differ: dropped packets do not prove that the settings differ,
-        // and a peer's report has only the hash of its file's text.
+        // Say only that the texts differ: dropped packets do not prove that the settings differ.
         with_detail: "{detail}, and the texts of their configuration files differ",
         fix: "copy the right file to all machines, then run `hushwire reload` on them",
+    }
+    DifferentSettings = "different_settings", Identified, "Different files", SharePeerBlocks {
+        message: "it is up, but runs with different settings than {peer}",
+        fix: "compare their configuration files, above all `strict`. Copy the right one to all machines, then run \
+            `hushwire reload` on them",
     }
     DisallowedSource = "disallowed_source", Identified, "Different files", SharePeerBlocks {
         message: "{machine} sends packets to {peer} from outside its allowed_ips" + ": {detail}",
