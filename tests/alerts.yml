@@ -171,6 +171,38 @@ tests:
     promql_expr_test:
       - { expr: ALERTS, eval_time: 25m }
 
+  - name: an alertmanager.yml that has reached only one member
+    interval: 1m
+    input_series:
+      # A failed scrape does not end the alert.
+      - { series: 'alertmanager_config_hash{hushwire_config="a", instance="machine1:9093"}', values: "1x4 2x20 stale 2x13" }
+      - { series: 'alertmanager_config_hash{hushwire_config="a", instance="machine2:9093"}', values: "1x40" }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - labels: ALERTS{alertname="HushwireMemberConfigInconsistent", alertstate="firing", severity="warning", hushwire_config="a"}
+            value: 1
+
+  - name: an alertmanager.yml that differs during a slow rollout, or on purpose
+    interval: 1m
+    input_series:
+      # One machine every 15 minutes.
+      - { series: 'alertmanager_config_hash{hushwire_config="slow", instance="machine1:9093"}', values: "1x4 2x60" }
+      - { series: 'alertmanager_config_hash{hushwire_config="slow", instance="machine2:9093"}', values: "1x19 2x45" }
+      - { series: 'alertmanager_config_hash{hushwire_config="slow", instance="machine3:9093"}', values: "1x34 2x30" }
+      - { series: 'alertmanager_config_hash{hushwire_config="slow", instance="machine4:9093"}', values: "1x49 2x15" }
+      # Another cluster, two Kubernetes sites with a VM, and Alertmanagers without hushwire.
+      - { series: 'alertmanager_config_hash{hushwire_config="other", instance="machine1:9193"}', values: "3x65" }
+      - { series: 'alertmanager_config_hash{hushwire_config="sites", instance="west", pod="am-0"}', values: "4x65" }
+      - { series: 'alertmanager_config_hash{hushwire_config="sites", instance="east", pod="am-0"}', values: "5x65" }
+      - { series: 'alertmanager_config_hash{hushwire_config="sites", instance="vm"}', values: "6x65" }
+      - { series: 'alertmanager_config_hash{instance="neighbour1"}', values: "7x65" }
+      - { series: 'alertmanager_config_hash{instance="neighbour2"}', values: "8x65" }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[65m])', eval_time: 64m }
+
   - name: a file with errors
     interval: 15s
     input_series:

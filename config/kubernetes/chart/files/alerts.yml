@@ -210,6 +210,26 @@ groups:
           description: hushwire runs with {{ $value }} different configurations. All machines should have the same settings.
           runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwireconfiginconsistent
 
+      - alert: HushwireMemberConfigInconsistent
+        # Only hosts have the label `hushwire_config` and no `pod`. The sites of a Kubernetes cluster may differ on purpose.
+        # Each change of a hash restarts the wait, so that a long rollout does not fire.
+        expr: |
+          count by (namespace, hushwire_config) (
+            count_values by (namespace, hushwire_config) (
+              "hash", max_over_time(alertmanager_config_hash{hushwire_config!="", pod=""}[2m])
+            )
+          ) > 1
+          unless on (namespace, hushwire_config) changes(alertmanager_config_hash[5m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The Alertmanagers have different configurations.
+          description: >-
+            The members of {{ $labels.hushwire_config }} run with {{ $value }} different versions of alertmanager.yml. An
+            alert can page twice, or never reach a new receiver.
+          runbook_url: file:///usr/share/doc/hushwire/docs/monitoring.md#hushwirememberconfiginconsistent
+
       - alert: HushwireFailedReload
         expr: max_over_time(hushwire_config_last_reload_successful[5m]) == 0
         for: 10m
