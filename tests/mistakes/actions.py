@@ -55,7 +55,7 @@ class State(Enum):
     NOT_MIGRATED = "its three-step migration is unfinished"
     NO_LAUNCHER = "its Alertmanager starts without the launcher"
     NOT_SELECTED = "its container is on a bridge, and is not attached"
-    NO_STRICT = "it has no strict"
+    NO_STRICT = "strict is off, or may not have turned itself on yet"
     NO_DAEMON = "hushwire is stopped"
     FLUSHED = "its ruleset was flushed"
 
@@ -240,6 +240,8 @@ COPY = f"cat /srv/parts/* >{FILE}"
 INSTALL = "dpkg --install /srv/hushwire.deb"
 STRICT_ON = r"""sed -i '/^strict/d; /^\[filter/a strict = ["prometheus", 65534]' /srv/parts/filter"""
 STRICT_OFF = r"sed -i '/^strict/d; /^\[filter/a strict = false' /srv/parts/filter"
+STRICT_DEFAULT = "sed -i /^strict/d /srv/parts/filter"
+IS_STRICT = "hushwire status >/root/status && ! grep -A 2 'strict  *off' /root/status"
 UNBLOCK_USER = "nft delete table inet users; true"
 
 
@@ -280,8 +282,18 @@ def start_beside_cluster(hosts: list[Host]) -> list[Line]:
     return create_file(hosts) + on_each(hosts, start)
 
 
-def turn_strict_on(hosts: list[Host], *ends: State) -> list[Line]:
-    return hosts[0].do(STRICT_ON) + on_each(hosts, lambda host: ending(roll_out(host), State.NO_STRICT, *ends))
+def turn_strict_on(hosts: list[Host]) -> list[Line]:
+    return hosts[0].do(STRICT_ON) + on_each(hosts, lambda host: ending(roll_out(host), State.NO_STRICT))
+
+
+def await_strict(host: Host, *ends: State) -> list[Line]:
+    """Without `strict` in the file, it must turn itself on. From then on, the checker holds hushwire to that."""
+    return [Line(host.number, IS_STRICT, ends=(State.NO_STRICT, *ends), is_awaited=True)]
+
+
+def delete_strict(hosts: list[Host]) -> list[Line]:
+    """Deletes the `strict = false` of a rollback, before the next migration."""
+    return hosts[0].do(STRICT_DEFAULT) + on_each(hosts, roll_out)
 
 
 def turn_strict_off(hosts: list[Host], *begins: State) -> list[Line]:
@@ -299,7 +311,7 @@ def rolling_steps(hosts: list[Host]) -> list[Line]:
         on_each(hosts, Host.check_container)
         + on_each(hosts, move)
         + [Line(host.number, "hushwire doctor", is_awaited=True) for host in hosts]
-        + turn_strict_on(hosts)
+        + on_each(hosts, await_strict)
     )
 
 
@@ -325,6 +337,7 @@ def roll_back(_: Host, hosts: list[Host]) -> list[Line]:
         turn_strict_off(hosts)
         + on_each(hosts, lambda host: host.restore() + host.check_container())
         + on_each(containers, detach)
+        + delete_strict(hosts)
         + on_each(containers, Host.attach)
         + rolling_steps(hosts)
     )
@@ -383,7 +396,7 @@ def migration_steps(hosts: list[Host]) -> list[Line]:
         on_each(hosts, lambda host: beginning(host.move("--migrate listen"), State.NOT_MIGRATED))
         + on_each(hosts, lambda host: host.move("--migrate advertise") + host.do(wait))
         + on_each(hosts, lambda host: host.move() + host.do(wait))
-        + turn_strict_on(hosts, State.NOT_MIGRATED)
+        + on_each(hosts, lambda host: await_strict(host, State.NOT_MIGRATED))
     )
 
 
@@ -397,6 +410,7 @@ def migration_rollback(_: Host, hosts: list[Host]) -> list[Line]:
         + on_each(hosts, lambda host: host.move("--migrate advertise"))
         + on_each(hosts, lambda host: host.move("--migrate listen"))
         + on_each(hosts, Host.restore)
+        + delete_strict(hosts)
         + migration_steps(hosts)
     )
 
@@ -407,7 +421,7 @@ def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
         host.begin(host.service("stop"), State.REMOVED)
         + host.do("systemctl disable --now hushwire", f"rm -f /srv/parts/{host.name}")
         + on_each(others, roll_out)
-        + host.do("dpkg --purge hushwire")
+        + host.begin("dpkg --purge hushwire", State.NO_STRICT)
         # Only a container on a bridge can be attached before it exists.
         + (host.do("docker rm --force alertmanager") if host.kind is Kind.BY_NAME else [])
         + init(host)
@@ -415,6 +429,7 @@ def replace_machine(host: Host, hosts: list[Host]) -> list[Line]:
         + start(host)
         + host.move()
         + host.end(host.service("start"), State.REMOVED)
+        + await_strict(host)
     )
 
 
@@ -465,7 +480,9 @@ def upgrade(host: Host, hosts: list[Host]) -> list[Line]:
 
 
 def downgrade(host: Host, _: list[Host]) -> list[Line]:
-    return host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
+    # The last release has no latch.
+    install_previous = host.begin("dpkg --install /srv/previous.deb", State.NO_STRICT)
+    return install_previous + [PAUSE] + host.do(INSTALL) + await_strict(host)
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:
@@ -474,8 +491,9 @@ def uninstall(host: Host, _: list[Host]) -> list[Line]:
     return (
         [remove, PAUSE]
         + host.do(INSTALL)
-        + host.end("systemctl enable --now hushwire", State.NO_STRICT)
+        + host.do("systemctl enable --now hushwire")
         + (host.attach() if host.kind in UNITS else [])
+        + await_strict(host)
     )
 
 
