@@ -553,6 +553,10 @@ causes! {
         fix: "Alertmanager's log names the receiver and the error: fix that, and send a test alert. Meanwhile all \
             members retry, so each may page once it works again",
     }
+    SlowReceiver = "slow_receiver", Identified, "Slow receiver" {
+        message: "notification requests have taken over {detail}, and then pages too",
+        fix: "make that receiver answer sooner, or raise --cluster.peer-timeout on all members",
+    }
     ReplicaLabel = "replica_label", Identified, "Replica label" {
         message: "two alerts {detail}",
         fix: "if that label names the sender, drop it there with alert_relabel_configs, or both alerts are notified",

@@ -26,14 +26,22 @@ pub(crate) struct Response {
 /// # Errors
 /// `TimedOut` after the stream's deadline, and `InvalidData` if the server does not speak HTTP.
 pub(crate) fn get(mut stream: TimedStream, host: &str, path: &str) -> io::Result<Response> {
-    request(&mut stream, host, path)?;
+    request(&mut stream, host, path, None)?;
     read_response(stream)
 }
 
-/// Sends a GET request.
-pub(crate) fn request(stream: &mut TimedStream, host: &str, path: &str) -> io::Result<()> {
+/// Sends a GET request. `credentials` are for basic authentication, in base64.
+pub(crate) fn request(
+    stream: &mut TimedStream,
+    host: &str,
+    path: &str,
+    credentials: Option<&str>,
+) -> io::Result<()> {
+    let authorization =
+        credentials.map(|text| format!("Authorization: Basic {text}\r\n")).unwrap_or_default();
     // HTTP/1.0 rules out chunked encoding.
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").as_bytes())
+    let head = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n{authorization}\r\n");
+    stream.write_all(head.as_bytes())
 }
 
 /// Percent-encodes text for use in a URL (RFC 3986, section 2.1).

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, BufRead, ErrorKind};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::listeners;
+use super::password::{self, Password};
 use crate::alertmanager::decoder::Format;
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::memberlist::Alive;
@@ -48,12 +50,39 @@ pub(crate) const COMMAND_LINE: Format<Reply<String>> = Format {
 /// An API that has answered, and its status at that time.
 pub(crate) struct Api {
     address: SocketAddr,
+    password: Option<Password>,
     /// The value of `--web.route-prefix`, without a slash at its end.
     prefix: String,
     cluster: Cluster,
     pub(crate) version: String,
     /// The loaded configuration as YAML, without its secrets.
     pub(crate) configuration: String,
+}
+
+/// Why a protected API does not answer. Its text completes the sentence "its API …".
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Denied {
+    #[error("requires TLS")]
+    Tls,
+    /// No password was sent.
+    #[error("requires a password")]
+    Password,
+    #[error("requires a password, and {path} {0}", path = password::PATH)]
+    PasswordFile(String),
+    #[error("refuses the user and the password in {path}", path = password::PATH)]
+    WrongPassword,
+}
+
+impl Denied {
+    pub(crate) fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+impl From<Denied> for io::Error {
+    fn from(reason: Denied) -> Self {
+        Self::new(ErrorKind::PermissionDenied, reason)
+    }
 }
 
 /// The labels of an alert.
@@ -169,7 +198,8 @@ impl Api {
         path: &str,
         format: &Format<Reply<T>>,
     ) -> io::Result<T> {
-        let reply = get(self.address, &format!("{}{path}", self.prefix), format)?;
+        let reply =
+            get(self.address, self.password.as_ref(), &format!("{}{path}", self.prefix), format)?;
         match reply.status {
             200 => reply
                 .content
@@ -208,14 +238,28 @@ impl<T> Reply<T> {
     }
 }
 
-/// Returns the first of these listeners that is an Alertmanager's API.
+/// Returns the API at a listener. This sends no password.
 ///
 /// # Errors
-/// `PermissionDenied` if the API requires a password or TLS, and `NotFound` if none responds.
-pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Api> {
+/// `PermissionDenied` if the API requires a password or TLS, and `NotFound` if it does not respond.
+pub(crate) fn query(listener: SocketAddr) -> io::Result<Api> {
+    first([query_status(listener, None)])
+}
+
+/// Like [`query`], but sends the password from its file if the API asks for one. The listener must
+/// belong to this machine's member.
+pub(super) fn query_with_password(listener: SocketAddr) -> io::Result<Api> {
+    match query(listener) {
+        Err(error) if Denied::of(&error) == Some(&Denied::Password) => first([log_in(listener)]),
+        result => result,
+    }
+}
+
+/// Returns the first API that has answered, or else why a protected one has not.
+pub(super) fn first(results: impl IntoIterator<Item = io::Result<Api>>) -> io::Result<Api> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
-    for listener in listeners {
-        match query_status(listener) {
+    for result in results {
+        match result {
             Ok(api) => return Ok(api),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => failure = error,
             // This listener is not the API, but another port of Alertmanager or another program.
@@ -225,9 +269,21 @@ pub(crate) fn find(listeners: impl Iterator<Item = SocketAddr>) -> io::Result<Ap
     Err(failure)
 }
 
-fn query_status(listener: SocketAddr) -> io::Result<Api> {
+fn log_in(listener: SocketAddr) -> io::Result<Api> {
+    let password =
+        Password::read(Path::new(password::PATH)).map_err(|error| match error.kind() {
+            ErrorKind::NotFound => Denied::Password,
+            _ => Denied::PasswordFile(error.to_string()),
+        })?;
+    query_status(listener, Some(password)).map_err(|error| match Denied::of(&error) {
+        Some(Denied::Password) => Denied::WrongPassword.into(),
+        _ => error,
+    })
+}
+
+fn query_status(listener: SocketAddr, password: Option<Password>) -> io::Result<Api> {
     let address = listeners::local(listener);
-    let get = |path: &str| get(address, path, &STATUS);
+    let get = |path: &str| get(address, password.as_ref(), path, &STATUS);
     let (prefix, status) = match get(STATUS_PATH)?.content {
         Some(status) => (String::new(), status),
         None => {
@@ -240,25 +296,26 @@ fn query_status(listener: SocketAddr) -> io::Result<Api> {
     };
 
     let Status { cluster, version, config } = status;
-    Ok(Api { address, prefix, cluster, version: version.version, configuration: config.original })
+    let (version, configuration) = (version.version, config.original);
+    Ok(Api { address, password, prefix, cluster, version, configuration })
 }
 
 fn get<T: Serialize + DeserializeOwned>(
     address: SocketAddr,
+    password: Option<&Password>,
     path: &str,
     format: &Format<Reply<T>>,
 ) -> io::Result<Reply<T>> {
     let mut stream = TimedStream::tcp(address, TIMEOUT)?;
-    http::request(&mut stream, &address.to_string(), path)?;
+    http::request(&mut stream, &address.to_string(), path, password.map(Password::as_str))?;
 
     // Wait for the first byte, so that no decoder process is started for a silent port.
     stream.peek()?.ok_or(ErrorKind::InvalidData)?;
     let reply = format.read(stream, &mut |_| {})?;
 
-    let denied = |text| Err(io::Error::new(ErrorKind::PermissionDenied, text));
     match reply {
-        Reply { status: 401, .. } => denied("requires a password"),
-        Reply { requires_tls: true, .. } => denied("requires TLS"),
+        Reply { status: 401, .. } => Err(Denied::Password.into()),
+        Reply { requires_tls: true, .. } => Err(Denied::Tls.into()),
         _ => Ok(reply),
     }
 }
@@ -282,7 +339,7 @@ mod tests {
             let body = r#"{"cluster": {"status": "ready"}, "versionInfo": {"version": "0.25.0"}}"#;
             write!(client, "HTTP/1.0 200 OK\r\n\r\n{body}").unwrap();
         });
-        assert_eq!(query_status(address).unwrap().cluster_status(), "ready");
+        assert_eq!(query_status(address, None).unwrap().cluster_status(), "ready");
     }
 
     /// These are the replies of Alertmanager 0.25 with `--web.config.file`.
@@ -305,7 +362,7 @@ mod tests {
                 let _ = client.read(&mut [0; 1000]);
                 client.write_all(reply.as_bytes()).unwrap();
             });
-            assert_eq!(query_status(address).err().unwrap().to_string(), expected);
+            assert_eq!(query_status(address, None).err().unwrap().to_string(), expected);
             answer.join().unwrap();
         }
     }

@@ -12,6 +12,7 @@ use super::sockets::{self, Sockets};
 pub(crate) struct Listener {
     pub(crate) address: SocketAddr,
     pub(crate) is_tcp: bool,
+    pub(crate) uid: u32,
     /// `None` if the owner is not visible to this process.
     pub(crate) process: Option<Process>,
 }
@@ -40,7 +41,7 @@ pub(crate) fn all() -> Vec<Listener> {
     for (sockets, is_tcp) in [(tcp, true), (udp, false)] {
         for socket in sockets {
             let process = owners.get(&format!("socket:[{}]", socket.inode)).copied();
-            listeners.push(Listener { address: socket.address, is_tcp, process });
+            listeners.push(Listener { address: socket.address, is_tcp, uid: socket.uid, process });
         }
     }
     listeners

@@ -116,7 +116,7 @@ impl Section<'_> {
         checks.extend(strays::strict(facts, &seen.alertmanager.strict));
 
         checks.extend(listening.has_launcher_mismatch.then(launcher_mismatch));
-        checks.extend(paging::checks(config, member, listening));
+        checks.extend(paging::checks(&facts.deployment, config, member, listening));
         let own_files = seen.supervisor.as_ref().map_or(&listening.files, |run| &run.files);
         checks.extend(files::refused_reload(listening, own_files));
         checks.extend(files::checks(&listening.files, false));

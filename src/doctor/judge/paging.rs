@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use super::check::Check;
 use crate::alertmanager::flags::{START_DELAY, parse_duration};
+use crate::alertmanager::launch::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
 use crate::alertmanager::observe::api::Labels;
 use crate::cause::{Cause, Context};
 use crate::config::model::Config;
+use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
 use crate::text;
 use crate::text::wrap::duration;
 
-const PEER_TIMEOUT: &str = "--cluster.peer-timeout";
-/// Alertmanager's defaults.
-const DEFAULT_PEER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Alertmanager's default.
 const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The size of a cluster.
@@ -42,14 +42,27 @@ impl ClusterSize {
 }
 
 /// Returns the checks that need Alertmanager's API.
-pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) -> Vec<Check> {
+pub(super) fn checks(
+    deployment: &Deployment,
+    config: &Config,
+    member: &Member,
+    listening: &Listening,
+) -> Vec<Check> {
     let api = match &listening.api {
         Ok(api) => api,
         Err(reason) => {
             let members = if member.member_list.is_none() { ", members" } else { "" };
-            return vec![Check::skipped(format!(
+            let skipped = Check::skipped(format!(
                 "routes, receivers, alerts{members} and version not checked: its API {reason}"
-            ))];
+            ));
+            // In a pod, that directory is the chart's ConfigMap.
+            let is_pod = matches!(deployment, Deployment::Pod(_));
+            return vec![match listening.missing_password_file.filter(|_| !is_pod) {
+                Some(path) => {
+                    skipped.with_fix(format!("save USER:PASSWORD in {path}, with mode 0600"))
+                }
+                None => skipped,
+            }];
         }
     };
     let size = ClusterSize::of(config, member);
@@ -62,6 +75,8 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
         Ok(metrics) => {
             checks.extend(failed_peers(metrics, size.absent_members));
             checks.extend(failed_requests(metrics, listening.age));
+            checks
+                .extend(slow_requests(member, metrics, listening.age).filter(|_| size.members > 1));
         }
         Err(error) => checks.push(unchecked("failed peers and notifications", error)),
     }
@@ -73,7 +88,9 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
     if checks.is_empty() {
         checks.push(Check::passed(describe_checked(member, listening.age)));
     }
-    checks.push(Check::passed(format!("version {}", api.version)));
+    let hash = api.metrics.as_ref().ok().and_then(|metrics| metrics.config_hash);
+    let hash = hash.map(|hash| format!(", configuration hash {hash}")).unwrap_or_default();
+    checks.push(Check::passed(format!("version {}{hash}", api.version)));
     checks
 }
 
@@ -81,7 +98,7 @@ pub(super) fn checks(config: &Config, member: &Member, listening: &Listening) ->
 fn describe_checked(member: &Member, age: Option<Duration>) -> String {
     // Say "stale peer addresses" rather than "failed peers": there may still be failed peers,
     // because each absent member is one.
-    let checked = "it has no short group_interval, stale peer addresses, failed notifications or replica labels";
+    let checked = "it has no short group_interval, stale peer addresses, failed or slow notifications, or replica labels";
     if member.flags.is_none() {
         format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
     } else if age.is_none() && member.duration(START_DELAY).is_some() {
@@ -103,22 +120,29 @@ fn group_interval(member: &Member, configuration: &str, members: usize) -> Optio
         return Some(Check::skipped("group_interval not checked: its API shows no route"));
     };
 
-    let timeout = member.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
-    let wait = timeout.saturating_mul(u32::try_from(members).ok()?.checked_sub(1)?);
+    let wait = peer_timeout(member).saturating_mul(u32::try_from(members).ok()?.checked_sub(1)?);
     if members == 1 || interval > wait {
         return None;
     }
 
-    let assumption = match member.flags {
-        Some(_) => String::new(),
-        None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
-    };
     let detail = format!(
-        "{} s, and the last of {members} members waits {} s for its turn{assumption}",
+        "{} s, and the last of {members} members waits {} s for its turn{}",
         interval.as_secs_f64(),
-        wait.as_secs_f64()
+        wait.as_secs_f64(),
+        timeout_assumption(member)
     );
     Some(Check::warning(Cause::ShortGroupInterval, &detail))
+}
+
+fn peer_timeout(member: &Member) -> Duration {
+    member.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT)
+}
+
+fn timeout_assumption(member: &Member) -> String {
+    match member.flags {
+        Some(_) => String::new(),
+        None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
+    }
 }
 
 /// Returns the shortest `group_interval` of all routes; `None` if there is no route.
@@ -161,14 +185,46 @@ fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
 
     let requests = &metrics.failed_requests;
     let integrations = text::list(requests.keys().map(|name| name.escape_debug()));
+    let detail = describe_requests(requests, age);
+    let context = Context { peer: &integrations, detail: &detail, ..Context::default() };
+    Some(Check::failed(Cause::FailingReceiver, context).into_warning())
+}
+
+/// Warns of requests that have outlasted the peer timeout. A member gossips a notification only
+/// once the receiver has answered, so the next member has sent it too by then.
+fn slow_requests(member: &Member, metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
+    let timeout = peer_timeout(member).as_secs_f64();
+    // A lower bucket would also count requests that were fast enough.
+    let limits = metrics.latencies.iter().map(|bucket| bucket.limit);
+    let limit = limits.filter(|limit| (timeout..f64::INFINITY).contains(limit)).reduce(f64::min)?;
+
+    let mut requests = BTreeMap::<_, f64>::new();
+    for bucket in &metrics.latencies {
+        let slow = requests.entry(bucket.integration.clone()).or_default();
+        if bucket.limit.is_infinite() {
+            *slow += bucket.count;
+        } else if bucket.limit == limit {
+            *slow -= bucket.count;
+        }
+    }
+    requests.retain(|_, count| *count > 0.0);
+
+    (!requests.is_empty()).then(|| {
+        let (requests, assumption) =
+            (describe_requests(&requests, age), timeout_assumption(member));
+        let detail = format!("{limit} s {requests}. The next member waits {timeout} s{assumption}");
+        Check::warning(Cause::SlowReceiver, &detail)
+    })
+}
+
+/// Returns a text such as "since its start 5 min ago: 3 to slack".
+fn describe_requests(requests: &BTreeMap<String, f64>, age: Option<Duration>) -> String {
     let counts: Vec<_> = requests
         .iter()
         .map(|(name, count)| format!("{count} to {}", name.escape_debug()))
         .collect();
     let ago = age.map(|age| format!(" {} ago", duration(age.as_secs_f64()))).unwrap_or_default();
-    let detail = format!("since its start{ago}: {}", counts.join(", "));
-    let context = Context { peer: &integrations, detail: &detail, ..Context::default() };
-    Some(Check::failed(Cause::FailingReceiver, context).into_warning())
+    format!("since its start{ago}: {}", counts.join(", "))
 }
 
 /// Warns of two alerts that are identical except for labels such as `replica` and
@@ -195,6 +251,7 @@ fn replica_label(alerts: &[Labels]) -> Option<Check> {
 mod tests {
     use super::super::scene::{after, flags, listed};
     use super::*;
+    use crate::doctor::facts::alertmanager::LatencyBucket;
 
     #[test]
     fn group_interval_must_exceed_the_wait_of_the_last_member() {
@@ -235,6 +292,26 @@ mod tests {
                 "Alertmanager: pages through slack are not being delivered",
             )
             .says("3 to slack");
+    }
+
+    #[test]
+    fn slow_requests_are_counted_from_the_lowest_bucket_at_or_above_the_peer_timeout() {
+        let with = |line| {
+            after(|scene| {
+                scene.member().flags = Some(flags(line));
+                let buckets =
+                    [(5.0, 1.0), (10.0, 2.0), (15.0, 4.0), (20.0, 8.0), (f64::INFINITY, 9.0)];
+                let bucket =
+                    |(limit, count)| LatencyBucket { integration: "slack".into(), limit, count };
+                scene.metrics().latencies = buckets.map(bucket).into();
+            })
+        };
+        with("").warns(Cause::SlowReceiver, "over 15 s").says("5 to slack");
+        with("--cluster.peer-timeout=7s")
+            .warns(Cause::SlowReceiver, "over 10 s")
+            .says("7 to slack");
+        with("--cluster.peer-timeout=20s").warns(Cause::SlowReceiver, "1 to slack");
+        with("--cluster.peer-timeout=21s").passes("failed or slow notifications");
     }
 
     #[test]

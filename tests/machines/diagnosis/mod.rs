@@ -4,6 +4,7 @@
 //! - [`agreement`]: status, doctor and history name the same cause; [`cut`]: also for a link that
 //!   is cut in one direction
 //! - [`paging`]: `doctor` names the causes of duplicate pages in Alertmanager itself
+//! - [`password`]: also behind a password, which only the member gets
 //! - [`clocks`]: `doctor` compares the machines' clocks
 //! - [`udp_gossip`]: a firewall that passes only TCP gossip
 //! - [`timers`]: flags that override the launcher's timers
@@ -22,6 +23,7 @@ mod evidence;
 mod history;
 mod metrics;
 mod paging;
+mod password;
 mod queries;
 mod stray;
 mod summary;

@@ -1,17 +1,19 @@
 //! `hushwire doctor` names the causes of duplicate and late pages in Alertmanager itself, and is
 //! silent without them.
 
+use std::io::{Read, Write};
+
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::rollout::alerts::{self, Alerts};
 use crate::support::alertmanager::{Alertmanager, CONFIGURATION, members};
-use crate::support::doctor::{all_healthy, assert_says, diagnosed, healthy};
+use crate::support::doctor::{all_healthy, answer, assert_says, diagnosed, healthy};
 use crate::support::lab::{Family, Lab};
 use crate::support::machine::filter;
 use crate::support::stopwatch::Stopwatch;
 use crate::support::tunnel::{GOSSIP_ONLY, Identity, Tunnel, shared_file, wait_for_poll};
-use crate::support::{Scratch, guides, seconds, wait_for};
+use crate::support::{guides, seconds, wait_for};
 
 /// The routes that kube-prometheus-stack has by default.
 const STACK: &str = "\
@@ -23,11 +25,15 @@ receivers: [{name: 'null'}]
 /// With this flag, a member that is gone stays listed for minutes.
 const SLOW_PROBES: &str = "--cluster.probe-interval=60s";
 
-fn identities(count: usize) -> Vec<Identity> {
+pub(super) fn identities(count: usize) -> Vec<Identity> {
     Identity::all(count, Family::V4, &[Family::V4])
 }
 
-fn start<'lab>(tunnel: &Tunnel<'lab>, configuration: &str, flags: &[&str]) -> Alertmanager<'lab> {
+pub(super) fn start<'lab>(
+    tunnel: &Tunnel<'lab>,
+    configuration: &str,
+    flags: &[&str],
+) -> Alertmanager<'lab> {
     let flags: Vec<_> = flags.iter().map(ToString::to_string).collect();
     let launcher = tunnel.launcher(&["--no-timers"]);
     Alertmanager::start_through(tunnel.machine(), &launcher, configuration, &flags)
@@ -109,6 +115,65 @@ fn receiver_is_named_once_it_has_failed() {
 }
 
 #[test]
+fn receiver_that_succeeds_after_the_peer_timeout_is_named() {
+    let lab = Lab::new(2);
+    let tunnels = Tunnel::start_all(&lab, &identities(2));
+    let receiver = lab.switch.listen("192.0.2.254:80").expect("cannot listen");
+    std::thread::spawn(move || {
+        for mut client in receiver.incoming().flatten() {
+            std::thread::spawn(move || {
+                let _ = client.read(&mut [0; 10_000]);
+                std::thread::sleep(seconds(6));
+                let _ = client.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n");
+                let _ = client.read_to_end(&mut Vec::new());
+            });
+        }
+    });
+    // The second member's timeout is above the highest bucket.
+    let members = [(0, "3s"), (1, "21s")].map(|(index, timeout)| {
+        let flags = ["--cluster.settle-timeout=1s", &format!("--cluster.peer-timeout={timeout}")];
+        start(&tunnels[index], alerts::CONFIGURATION, &flags)
+    });
+    warned(&tunnels[0], &[]);
+
+    for (member, name) in members.iter().zip(["First", "Second"]) {
+        member.alert(&json!({"alertname": name}));
+    }
+    let warning = warned(&tunnels[0], &["Slow receiver"]);
+    assert_says(&warning, "have taken over 5 s");
+    assert_says(&warning, "1 to webhook. The next member waits 3 s");
+    let answers = || members[1].metric("alertmanager_notification_latency_seconds_count");
+    wait_for("the second member's request", seconds(60), || (answers() > 0.0).then_some(()));
+    warned(&tunnels[1], &[]);
+}
+
+#[test]
+fn configuration_hash_is_that_of_the_member() {
+    let lab = Lab::new(1);
+    let (tunnels, members) = healthy(&lab, &identities(1));
+    let text = diagnosed(&tunnels[0], "healthy", &[]);
+    let hash = members[0].metric("alertmanager_config_hash") as u64;
+    assert_says(&text, &format!("configuration hash {hash}"));
+    assert_says(&answer(&text, "not checked:"), "the same configuration hash");
+}
+
+#[test]
+fn peer_with_other_settings_gets_a_warning_and_one_with_other_comments_does_not() {
+    let (lab, identities) = (Lab::new(2), identities(2));
+    let (tunnels, _members) = healthy(&lab, &identities);
+    let reload = |head: &str| {
+        tunnels[1].write_config(&shared_file(head, &identities));
+        assert!(tunnels[1].hushwire("reload", &[]).status.success());
+    };
+
+    reload(&format!("{GOSSIP_ONLY}strict = false\n"));
+    assert_says(&warned(&tunnels[0], &["Different files"]), "different settings");
+    reload(&format!("# A comment.\n{GOSSIP_ONLY}"));
+    warned(&tunnels[0], &[]);
+    assert!(!tunnels[0].said("doctor").contains("differs"));
+}
+
+#[test]
 fn previous_instance_of_a_killed_member_is_named() {
     let lab = Lab::new(2);
     let tunnels = Tunnel::start_all(&lab, &identities(2));
@@ -164,40 +229,6 @@ fn member_or_failed_address_that_the_file_lacks_is_named() {
     assert_says(&text, "the member 10.99.0.3:9094, which is not in the configuration file");
 }
 
-/// Returns the flag that protects the API with a password.
-fn password_flag(files: &Scratch) -> String {
-    let path = files.path().join("web.yml");
-    let users =
-        "basic_auth_users: {a: \"$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG\"}";
-    std::fs::write(&path, users).expect("cannot write a file");
-    format!("--web.config.file={}", path.display())
-}
-
-#[test]
-fn members_are_not_checked_behind_a_password_and_tls() {
-    let (lab, files) = (Lab::new(2), Scratch::new("web"));
-    let tunnels = Tunnel::start_all(&lab, &identities(2));
-    let (password, tls) = (password_flag(&files), crate::rollout::old_cluster::tls_flag(&files));
-    let _all = [0, 1].map(|index| start(&tunnels[index], CONFIGURATION, &[&password, &tls]));
-    let text = diagnosed(&tunnels[0], "a password and TLS", &["Alertmanager: not checked"]);
-    assert_says(&text, "members and version not checked");
-}
-
-#[test]
-fn api_with_a_password_leaves_the_members_checked_and_the_rest_not() {
-    let (lab, files) = (Lab::new(2), Scratch::new("web"));
-    let tunnels = Tunnel::start_all(&lab, &identities(2));
-    let password = password_flag(&files);
-    let _all =
-        [start(&tunnels[0], CONFIGURATION, &[&password]), start(&tunnels[1], CONFIGURATION, &[])];
-    let text = diagnosed(&tunnels[0], "a password", &["Alertmanager: not checked"]);
-    assert_says(&text, "✓ its cluster has every healthy peer: machine2");
-    assert_says(
-        &text,
-        "- routes, receivers, alerts and version not checked: its API requires a password",
-    );
-}
-
 #[test]
 fn commands_that_confirm_a_cause_print_what_the_page_says() {
     let lab = Lab::new(1);
@@ -211,6 +242,7 @@ fn commands_that_confirm_a_cause_print_what_the_page_says() {
         ("block:list-alerts", "Disk"),
         ("block:show-uptime", "uptime"),
         ("block:count-failed-requests", "webhook"),
+        ("block:count-slow-requests", "le=\"15\""),
         ("block:list-alert-labels", "replica=\"a\""),
         ("block:show-config-hash", "alertmanager_config_hash "),
     ] {

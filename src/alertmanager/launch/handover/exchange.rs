@@ -128,7 +128,7 @@ fn wait_for_own_api(address: SocketAddr) -> io::Result<Api> {
             sleep(START_INTERVAL);
             continue;
         }
-        match api::find([address].into_iter()).and_then(|api| api.silences().map(|_| api)) {
+        match api::query(address).and_then(|api| api.silences().map(|_| api)) {
             Err(error) if !is_permanent(&error) && !is_late => sleep(MIN_INTERVAL),
             result => return result,
         }
@@ -137,7 +137,7 @@ fn wait_for_own_api(address: SocketAddr) -> io::Result<Api> {
 
 /// Returns the member's API and its state, if the API lists all silences of that state.
 fn read_own_state(plan: &Plan) -> io::Result<(Api, State)> {
-    let own = api::find([plan.own_api].into_iter())?;
+    let own = api::query(plan.own_api)?;
     let swap = |gossip| memberlist::swap(gossip, &plan.label, &State::default(), TIMEOUT).ok();
     let state = plan.own_gossip.and_then(swap);
     let listed = own.silences()?;

@@ -46,7 +46,7 @@ impl Sibling {
         let address = SocketAddr::new(gossip.ip(), plan.own_api.port());
         let api = TcpStream::connect_timeout(&address, API_CONNECT_TIMEOUT)
             .map_err(|_| ErrorKind::NotFound.into())
-            .and_then(|_| api::find([address].into_iter()));
+            .and_then(|_| api::query(address));
         let api = match api {
             Ok(api) => api,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
