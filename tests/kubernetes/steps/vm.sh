@@ -97,8 +97,8 @@ deliver_peers_to_vm() {
 vm_leaves() {
   guide block:kubernetes-silence-members
   on_vm 'apt-get remove --yes hushwire'
-  fails 'would lock vm.example.org out' guide block:kubernetes-update-chart
-  guide block:kubernetes-update-chart --set replace=vm.example.org
+  fails 'would lock vm out' guide block:kubernetes-update-chart
+  guide block:kubernetes-update-chart --set replace=vm
   until_true each status_has '.peers | length == 1'
   until_true each sees 2
   end_silences
