@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::{Cause, Observation, Side};
-use crate::text::wrap::duration;
+use crate::text::duration;
 use crate::tunnel::Trouble;
 
 impl Trouble {

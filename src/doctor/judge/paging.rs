@@ -15,8 +15,7 @@ use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
-use crate::text;
-use crate::text::wrap::duration;
+use crate::text::{self, duration};
 
 /// Alertmanager's default.
 const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
