@@ -27,7 +27,7 @@ use x25519_dalek::StaticSecret;
 use super::drops::DropReason;
 use super::keys::{PresharedKey, PrivateKey, PublicKey};
 use super::message::{self, COOKIE_REPLY_LEN, DATA_OVERHEAD, INITIATION_LEN, Message};
-use super::session::{Opened, Received, RejectedRun, RoundTrip, Session};
+use super::session_info::{Opened, Received, RejectedRun, RoundTrip, Session};
 use super::timers::REKEY_TIMEOUT;
 use super::timestamp;
 use crate::sys::locked::{Locked, wipe_stack};
