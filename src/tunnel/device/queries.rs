@@ -14,7 +14,7 @@ impl Device {
     /// host `about`. Nothing is sent without a session.
     ///
     /// The response can have `max_len` bytes, or fewer if the MTU is too small. It arrives as
-    /// [`Event::Answer`](crate::tunnel::Event::Answer), if the peer responds within a second.
+    /// [`Event::Response`](crate::tunnel::Event::Response), if the peer responds within a second.
     pub fn send_request(
         &mut self,
         now: Instant,
@@ -28,7 +28,7 @@ impl Device {
     }
 
     /// Responds to the request that has this number; see
-    /// [`Event::Question`](crate::tunnel::Event::Question).
+    /// [`Event::Request`](crate::tunnel::Event::Request).
     pub fn send_response(&mut self, now: Instant, to: &PublicKey, number: u64, payload: &[u8]) {
         let Some(id) = self.peers.id_of(to) else { return };
         self.with_queries(now, |queries, _| queries.respond(id, number, payload));

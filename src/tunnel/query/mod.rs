@@ -146,11 +146,11 @@ impl Queries {
             let (_, to) = others.find(|(key, _)| message::key_prefix(key) == message.about)?;
             return self.send(cx, to, None, message.payload, max_len, Some(request));
         }
-        cx.events.push_back(Event::Question {
+        cx.events.push_back(Event::Request {
             from: cx.peers.get(id)?.public_key(),
             number: message.number,
-            room: max_len,
-            text: message.payload.to_vec(),
+            max_len,
+            payload: message.payload.to_vec(),
         });
         None
     }
@@ -170,7 +170,7 @@ impl Queries {
         }
         let from = cx.peers.get(id)?.public_key();
         let about = request.about;
-        cx.events.push_back(Event::Answer { from, about, text: message.payload.to_vec() });
+        cx.events.push_back(Event::Response { from, about, payload: message.payload.to_vec() });
         None
     }
 
