@@ -206,7 +206,7 @@ impl Connections {
         }
         if self.last_check.is_some_and(|checked| now >= checked + CHECK_INTERVAL / 2) {
             self.standby_dialers.retain(|(peer, dialer)| {
-                !dialer.is_closed() && device.is_up_by_udp(now, peer) && !device.has_stream(peer)
+                !dialer.is_closed() && device.is_up_by_udp(now, peer) && !device.has_tcp(peer)
             });
             self.last_check = (!self.standby_dialers.is_empty()).then_some(now);
         }
