@@ -4,13 +4,12 @@
 //! `--cluster.peer-name` is printed only on request, because Alertmanager before 0.30 exits with an
 //! error when it gets this flag.
 
-use std::io::Write;
-
 use clap::Args;
 
 use super::{Environment, Failure, load, read_or_last_known_good, remark};
 use crate::alertmanager::membership::Membership;
 use crate::cli::ConfigFile;
+use crate::cli::output::Output;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 
@@ -53,7 +52,7 @@ pub(super) fn run(
     arguments: &AlertmanagerFlagsArgs,
     environment: &Environment,
     deployment: &Deployment,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     let (config, _) = read_or_last_known_good(path, environment, |file| {

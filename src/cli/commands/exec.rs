@@ -2,7 +2,6 @@
 //! launcher's binary.
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -17,6 +16,7 @@ use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::{Launcher, shell_line};
 use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
+use crate::cli::output::Output;
 use crate::cli::{ConfigFile, seconds};
 use crate::deployment::Deployment;
 use crate::process::LastKnownGood;
@@ -103,7 +103,7 @@ pub(super) fn run(
     arguments: &ExecArgs,
     environment: &Environment,
     deployment: &Deployment,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     #[expect(clippy::disallowed_methods, reason = "the command is found as `execvp` finds it")]
     let search_path =
@@ -165,7 +165,7 @@ pub(super) fn run(
 
 pub(super) fn install_launcher(
     arguments: &InstallLauncherArgs,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let copy = arguments.directory.join("hushwire");
     std::fs::read("/proc/self/exe")

@@ -2,13 +2,13 @@
 //!
 //! hushwire-firewall.service runs this at boot, before the network.
 
-use std::io::{self, Write};
 use std::path::Path;
 
 use clap::Args;
 
 use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::cli::ConfigFile;
+use crate::cli::output::{Output, OutputError};
 use crate::config::load_for_all;
 use crate::overlay::{self, Removal};
 use crate::process::unit::firewall::{self, Installed};
@@ -46,7 +46,7 @@ pub(crate) struct FirewallArgs {
 pub(super) fn run(
     arguments: &FirewallArgs,
     environment: &Environment,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let path = arguments.file.path();
     if arguments.remove {
@@ -58,7 +58,10 @@ pub(super) fn run(
     install(path, environment, out)
 }
 
-fn print_removal(Removal { deleted, reduced }: &Removal, out: &mut dyn Write) -> io::Result<()> {
+fn print_removal(
+    Removal { deleted, reduced }: &Removal,
+    out: &mut Output,
+) -> Result<(), OutputError> {
     if !deleted.is_empty() {
         writeln!(out, "removed: {}", deleted.join(", "))?;
     } else if reduced.is_empty() {
@@ -80,7 +83,7 @@ fn print_removal(Removal { deleted, reduced }: &Removal, out: &mut dyn Write) ->
 pub(super) fn install(
     path: &Path,
     environment: &Environment,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let last_known_good = LastKnownGood::of(path, environment.state_directory.as_deref());
     let in_service = InService::read(&last_known_good);

@@ -1,13 +1,12 @@
 //! `hushwire hand-over-gossip`: the launcher's child that exchanges Alertmanager's state with the
 //! pods that lack hushwire.
 
-use std::io::Write;
-
 use clap::{Args, ValueEnum};
 
 use super::Failure;
 use crate::alertmanager::launch::handover::exchange;
 use crate::alertmanager::launch::handover::plan::Plan;
+use crate::cli::output::Output;
 
 /// Exchange the state with the plain pods of a StatefulSet; the launcher runs this
 #[derive(Debug, Args)]
@@ -26,7 +25,7 @@ enum Direction {
     Give,
 }
 
-pub(super) fn run(arguments: &HandOverArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn run(arguments: &HandOverArgs, out: &mut Output) -> Result<(), Failure> {
     // The binary is run as /proc/self/exe, so `ps` would show the name `exe`.
     let _ = rustix::thread::set_name(c"hushwire");
     // If the container runs out of memory, the kernel should kill this process, not Alertmanager.

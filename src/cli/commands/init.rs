@@ -18,6 +18,7 @@ use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
 use super::{Environment, Failure, first_use, load};
 use crate::alertmanager::live_cluster;
+use crate::cli::output::Output;
 use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
 use crate::config::strict::Strict;
@@ -159,7 +160,7 @@ fn endpoint(text: &str) -> Result<String, ValueError> {
 pub(super) fn run(
     arguments: &InitArgs,
     deployment: &Deployment,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
     require_file(config)?;
@@ -333,7 +334,7 @@ fn comment(remark: &str) -> String {
 
 /// Prints the block of an existing key again, and then fails. If the user has repeated
 /// `init > FILE`, the shell has just emptied the file that held the block.
-fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut dyn Write) -> Result<(), Failure> {
+fn reprint_block(path: &Path, arguments: &InitArgs, out: &mut Output) -> Result<(), Failure> {
     // Ignore errors here. The command fails anyway, and its message mentions the block only if the
     // block was printed.
     let is_printed = config::read_key::<PrivateKey>(path).is_ok_and(|key| {

@@ -5,7 +5,7 @@
 //! never deletes or overwrites a key.
 
 use std::fs::{self, DirBuilder};
-use std::io::{self, Write};
+use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use super::init::block;
 use super::keyfile::{KeyFile, NotWritten};
 use super::keys::new_private_key;
 use super::{Failure, remark};
+use crate::cli::output::Output;
 use crate::cli::single_address;
 use crate::config::{self, PeerEndpoint, Protocol};
 use crate::tunnel::{PrivateKey, PublicKey};
@@ -69,7 +70,7 @@ fn site_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) fn run(site: &InitSiteArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn run(site: &InitSiteArgs, out: &mut Output) -> Result<(), Failure> {
     let replicas =
         (0..).zip(&site.endpoints).map(|(ordinal, endpoint)| Replica::new(site, ordinal, endpoint));
     let replicas = replicas.collect::<Result<Vec<_>, _>>()?;

@@ -4,7 +4,7 @@
 //! from memory. They are read and written without the buffers of std, which are not wiped.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 
 use super::keyfile::{KeyFile, NotWritten};
 use super::{Failure, remark};
+use crate::cli::output::Output;
 use crate::config::ValueError;
 use crate::sys::file;
 use crate::tunnel::{KEY_BASE64_LEN, KEY_LEN, PresharedKey, PrivateKey, PublicKey};
@@ -66,11 +67,11 @@ pub(crate) struct KeyOutput {
     pub(crate) out: Option<PathBuf>,
 }
 
-pub(super) fn genkey(arguments: &GenkeyArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn genkey(arguments: &GenkeyArgs, out: &mut Output) -> Result<(), Failure> {
     write_key(&new_private_key()?.to_base64(), arguments.output.out.as_deref(), out)
 }
 
-pub(super) fn genpsk(arguments: &GenpskArgs, out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn genpsk(arguments: &GenpskArgs, out: &mut Output) -> Result<(), Failure> {
     write_key(
         &PresharedKey::from_bytes(*random_bytes()?).to_base64(),
         arguments.output.out.as_deref(),
@@ -79,7 +80,7 @@ pub(super) fn genpsk(arguments: &GenpskArgs, out: &mut dyn Write) -> Result<(), 
 }
 
 /// Writes a key to a new file, or prints it.
-fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), Failure> {
+fn write_key(key: &str, file: Option<&Path>, out: &mut Output) -> Result<(), Failure> {
     let Some(path) = file else {
         warn_if_others_may_read();
         return print_key(key, out);
@@ -98,7 +99,7 @@ fn write_key(key: &str, file: Option<&Path>, out: &mut dyn Write) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn pubkey(out: &mut dyn Write) -> Result<(), Failure> {
+pub(super) fn pubkey(out: &mut Output) -> Result<(), Failure> {
     let input = io::stdin().as_fd().try_clone_to_owned().map_err(Failure::failed)?;
     Ok(writeln!(out, "{}", read_public_key(File::from(input))?)?)
 }
@@ -114,7 +115,7 @@ fn random_bytes() -> Result<Zeroizing<[u8; KEY_LEN]>, Failure> {
     Ok(bytes)
 }
 
-fn print_key(key: &str, out: &mut dyn Write) -> Result<(), Failure> {
+fn print_key(key: &str, out: &mut Output) -> Result<(), Failure> {
     // Write the key and the newline in one call. Standard output then passes the line straight on,
     // and leaves no copy of the key in its buffer.
     let mut line = Zeroizing::new(String::with_capacity(KEY_BASE64_LEN + 1));

@@ -1,10 +1,9 @@
 //! `hushwire doctor --at`: prints the outages around an earlier time.
 
-use std::io::Write;
-
 use jiff::tz::TimeZone;
 
 use super::{Failure, interface_name, unreachable_failure};
+use crate::cli::output::Output;
 use crate::cli::render::outages::{render, verdict};
 use crate::cli::{Running, variables};
 use crate::control::uapi::{fetch_outages, fetch_status};
@@ -27,7 +26,7 @@ pub(super) fn run(
     running: &Running,
     deployment: &Deployment,
     as_json: bool,
-    out: &mut dyn Write,
+    out: &mut Output,
 ) -> Result<(), Failure> {
     let invalid = |error| Failure::Configuration(format!("hushwire: --at {given}: {error}"));
     // Parse the time first, so that a mistyped time is reported even if hushwire is not running.
