@@ -14,6 +14,7 @@ use crate::config::strict::Strict;
 use crate::deployment::Deployment;
 use crate::overlay::{self, StrictRules, Users};
 use crate::sys::accounts;
+use crate::sys::systemd::is_booted;
 
 /// Derives the firewall rules of one network namespace from its sockets.
 #[derive(Debug, Default)]
@@ -200,7 +201,7 @@ pub(crate) fn is_address_gone(address: SocketAddr) -> bool {
 /// Returns a warning if `strict` applies to all users of a machine, or to none.
 pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<String> {
     match &in_own_namespace(config, deployment.is_sidecar()) {
-        Strict::Namespace if super::systemd::is_booted() => Some(
+        Strict::Namespace if is_booted() => Some(
             "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
              Alertmanager's user instead"
                 .to_owned(),

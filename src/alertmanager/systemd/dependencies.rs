@@ -5,8 +5,8 @@
 use std::path::{Path, PathBuf};
 
 use super::settings::Settings;
-use super::systemctl;
 use crate::config::DEFAULT_NAME;
+use crate::sys::systemd::systemctl;
 
 /// The settings that stop a unit together with another, or keep it from starting without that unit.
 const KINDS: [&str; 5] = ["Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom"];

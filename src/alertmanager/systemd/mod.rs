@@ -19,6 +19,7 @@ use super::observe::discover::{self, Process};
 use super::words;
 use crate::sys::command::run;
 use crate::sys::file;
+use crate::sys::systemd::{is_booted, systemctl};
 use record::{LAUNCH, Mode};
 use settings::Settings;
 
@@ -30,15 +31,6 @@ const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,Mai
 const SERVICE_VARIABLES: &str = "USER LOGNAME HOME SHELL TMPDIR XDG_RUNTIME_DIR PIDFILE \
     LOG_NAMESPACE RUNTIME_DIRECTORY STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY \
     CONFIGURATION_DIRECTORY CREDENTIALS_DIRECTORY";
-
-/// Returns true if systemd manages this machine.
-pub(crate) fn is_booted() -> bool {
-    Path::new("/run/systemd/system").exists()
-}
-
-pub(crate) fn systemctl(arguments: &[&str]) -> io::Result<String> {
-    run("systemctl", arguments)
-}
 
 /// A line in one of a service's files that is not a comment.
 pub(crate) struct Line {

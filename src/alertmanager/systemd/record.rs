@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use super::{is_booted, systemctl};
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch::launcher::shell_line;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::words;
 use crate::sys::file;
+use crate::sys::systemd::{is_booted, systemctl};
 
 const DIRECTORY: &str = "/etc/systemd/hushwire";
 pub(crate) const LAUNCH: &str = "/etc/systemd/hushwire/launch";

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use crate::alertmanager::observe::discover::{self, Process};
 use crate::alertmanager::systemd::settings::Settings;
-use crate::alertmanager::systemd::{is_booted, systemctl};
 use crate::config::model::Config;
 use crate::container::engine::{self, Details, Docker};
 use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
+use crate::sys::systemd::{is_booted, systemctl};
 
 /// The properties that name the units which start a unit.
 const STARTED_BY: [&str; 5] = ["WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy"];

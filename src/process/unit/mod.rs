@@ -20,8 +20,8 @@ use std::process::Command;
 
 use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
-use crate::alertmanager::systemd::{is_booted, systemctl};
 use crate::config::ServiceUser;
+use crate::sys::systemd::{is_booted, systemctl};
 use crate::sys::{command, file};
 
 /// Returns the directory into which a unit copies its keys.

@@ -8,10 +8,10 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::firewall;
-use crate::alertmanager::systemd::systemctl;
 use crate::overlay::{self, NetnsTarget};
 use crate::process::LastKnownGood;
 use crate::sys::file;
+use crate::sys::systemd::systemctl;
 
 /// The suffixes of the files that a start creates in the state directory. Each is appended to the
 /// path of the last good configuration.
