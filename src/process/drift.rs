@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use crate::cause::{Cause, Context};
 use crate::config::Document;
+use crate::health::cause::{Cause, Context};
 use crate::health::status::Status;
 use crate::process::parent::LastKnownGood;
 use crate::text;

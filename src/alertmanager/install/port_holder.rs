@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::alertmanager::find_member::is_proxy;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners::{self, Listener};
-use crate::cause::{Cause, Context};
+use crate::health::cause::{Cause, Context};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::firewall::Firewall;
-use crate::cause::Cause;
+use crate::health::cause::Cause;
 use crate::health::cluster::GossipPort;
 use crate::health::status::PeerStatus;
 

@@ -2,8 +2,8 @@
 //! storage, and notices the problem only when it tries to save.
 
 use super::check::Check;
-use crate::cause::Cause;
 use crate::doctor::facts::alertmanager::{Access, Files, Listening, Storage};
+use crate::health::cause::Cause;
 use crate::text::shell;
 
 const ROOT_FIX: &str = "as root, it needs the capability DAC_OVERRIDE for the files of other \

@@ -227,7 +227,7 @@ fn ufw_commands(rule: &str, has_deny_rules: bool) -> Vec<String> {
 mod tests {
     use super::super::scene::{Findings, Scene, after};
     use super::*;
-    use crate::cause::Cause;
+    use crate::health::cause::Cause;
     use crate::health::cluster::GossipPort;
 
     /// Judges a machine on which this firewall tool drops packets from the tunnel.

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 
 use super::check::{Check, Subject};
 use super::host::sysctl_fix;
-use crate::cause::{Cause, Rank};
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::tunnels::{Endpoints, StrictUplink, Underlay};
+use crate::health::cause::{Cause, Rank};
 
 pub(super) const LOOSE_REVERSE_PATH: &str = "net.ipv4.conf.all.rp_filter=2";
 

@@ -12,11 +12,11 @@ use super::check::{Check, THIS_MACHINE};
 use super::{firewall, launcher};
 use crate::alertmanager::flags::parse_address;
 use crate::alertmanager::observe::observed::stale;
-use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::doctor::facts::alertmanager::Member;
 use crate::doctor::facts::gossip::{MissingMember, Response};
 use crate::doctor::facts::{Facts, Observations};
+use crate::health::cause::{Cause, Context};
 
 pub(super) fn checks(
     facts: &Facts,

@@ -2,8 +2,8 @@
 //! machine needs a member in those clusters.
 
 use super::check::{Check, Subject, THIS_MACHINE};
-use crate::cause::{Cause, Context};
 use crate::doctor::facts::gossip::{OtherCluster, OtherPort};
+use crate::health::cause::{Cause, Context};
 use crate::text;
 
 pub(super) fn check(OtherPort { own, cluster }: &OtherPort) -> Check {

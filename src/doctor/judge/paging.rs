@@ -11,10 +11,10 @@ use super::check::Check;
 use crate::alertmanager::flags::{START_DELAY, parse_duration};
 use crate::alertmanager::launch::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
 use crate::alertmanager::observe::api::Labels;
-use crate::cause::{Cause, Context};
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
+use crate::health::cause::{Cause, Context};
 use crate::text::{self, duration};
 
 /// Alertmanager's default.

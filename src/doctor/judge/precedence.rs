@@ -5,8 +5,8 @@
 //! a root cause. So for each hidden failure, the failure that explains it is printed.
 
 use super::check::{Check, Subject};
-use crate::cause::Cause::{self, *};
 use crate::doctor::facts::Facts;
+use crate::health::cause::Cause::{self, *};
 use crate::health::status::PeerStatus;
 
 struct Row {

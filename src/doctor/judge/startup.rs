@@ -1,8 +1,8 @@
 //! The rules for whether Alertmanager comes back after a crash or a reboot.
 
 use super::check::Check;
-use crate::cause::Cause;
 use crate::doctor::facts::startup::{Boot, OwnedContainer, Startup, Unit};
+use crate::health::cause::Cause;
 use crate::text::{self, shell};
 
 pub(super) fn checks(startup: &Startup) -> Vec<Check> {

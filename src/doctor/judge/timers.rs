@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::check::{Check, THIS_MACHINE};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::launch::timers;
-use crate::cause::{Cause, Context};
 use crate::deployment::{Advice, Deployment};
 use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, TimerSource, Timers};
 use crate::doctor::facts::gossip::SlowPeer;
+use crate::health::cause::{Cause, Context};
 
 const PROBE: &str = "--cluster.probe-interval";
 const PUSH_PULL: &str = "--cluster.pushpull-interval";

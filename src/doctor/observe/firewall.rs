@@ -3,7 +3,6 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::cause::Cause;
 use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_status;
 use crate::doctor::facts::Facts;
@@ -11,6 +10,7 @@ use crate::doctor::facts::cluster_view::ClusterView;
 use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
 use crate::doctor::facts::gossip::Gossip;
 use crate::doctor::facts::ruleset::{Direction, Ruleset};
+use crate::health::cause::Cause;
 use crate::health::status::Status;
 use crate::sys::command;
 

@@ -10,10 +10,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::firewall::output;
-use crate::cause::Cause;
 use crate::control::uapi::fetch_status;
 use crate::doctor::facts::ruleset::Ruleset;
 use crate::doctor::facts::tunnels::Drops;
+use crate::health::cause::Cause;
 use crate::health::status::{PeerStatus, Status};
 use crate::tunnel::{DropReason, Trouble};
 

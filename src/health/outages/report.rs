@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::log::MIN_OUTAGE;
 use super::record::{KILLED, MachineRecord, Outage, Record, STOPPED};
-use crate::cause::{Cause, Context, Observation, Rank};
+use crate::health::cause::{Cause, Context, Observation, Rank};
 use crate::tunnel::PublicKey;
 
 // All times are Unix times or durations, in seconds.

@@ -739,7 +739,7 @@ mod tests {
 
     #[test]
     fn manual_has_exactly_the_sections_of_the_table() {
-        let manual = include_str!("../../config/man/hushwire.8.md");
+        let manual = include_str!("../../../config/man/hushwire.8.md");
         let (_, diagnosis) = manual.split_once("\n## DIAGNOSIS\n").unwrap();
         let (diagnosis, _) = diagnosis.split_once("\n## ").unwrap();
         let paragraphs = diagnosis.lines().filter_map(|line| line.strip_prefix("### "));
