@@ -15,3 +15,8 @@ pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
         _ => format!("$'{}'", word.as_bytes().escape_ascii()),
     }
 }
+
+/// Joins words into one line that a shell reads back unchanged.
+pub(crate) fn line(words: &[impl AsRef<OsStr>]) -> String {
+    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+}

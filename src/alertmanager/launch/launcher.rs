@@ -100,7 +100,7 @@ impl Launcher {
         if let Some(Refusal { cause, fix, .. }) = self.refusal(&membership) {
             words.extend(self.unchanged_arguments());
             let warning = format!("the flags would be unchanged, because {cause}: {fix}");
-            return (shell_line(&words), vec![warning]);
+            return (shell::line(&words), vec![warning]);
         }
         words.extend(self.arguments(membership.as_ref().ok(), self.migration));
 
@@ -113,7 +113,7 @@ impl Launcher {
             let advice = wrapper.advice(&self.launcher_command_line);
             warnings.push(format!("the flags may not reach Alertmanager. To be safe, {advice}"));
         }
-        (shell_line(&words), warnings)
+        (shell::line(&words), warnings)
     }
 
     pub(crate) fn program(&self) -> &OsStr {
@@ -402,13 +402,13 @@ impl Launcher {
         command.args(self.arguments(membership, step)).env(MODE_VARIABLE, mode.name());
 
         let new_flags = self.cluster_flags(membership, step);
-        let mut line = format!("{summary}: set {}", shell_line(&new_flags));
+        let mut line = format!("{summary}: set {}", shell::line(&new_flags));
         if let Some(wrapper) = &self.invocation.wrapper {
             let advice = Advice::FixWrapper
                 .or(&self.deployment, wrapper.advice(&self.launcher_command_line));
             let outcome = match wrapper.why_not_add_flags() {
                 Some(reason) => format!("{reason}, so no flag was added"),
-                None => format!("it may not pass on {}", shell_line(&new_flags)),
+                None => format!("it may not pass on {}", shell::line(&new_flags)),
             };
             line = format!(
                 "gossip may be in plaintext, because a wrapper starts Alertmanager: {outcome}. To be safe, {advice}"
@@ -421,7 +421,7 @@ impl Launcher {
         let mut removed_flags = self.invocation.flags.addresses();
         removed_flags.retain(|flag| !new_flags.contains(flag));
         if !removed_flags.is_empty() {
-            line += &format!("; removed {}", shell_line(&removed_flags));
+            line += &format!("; removed {}", shell::line(&removed_flags));
         }
         let is_protected = mode == LaunchMode::Overlay && self.invocation.wrapper.is_none();
         if is_protected { log(&line) } else { warn(&line) }
@@ -441,9 +441,4 @@ fn require_interface(membership: Membership) -> Result<(), String> {
 
 fn unassigned_message(membership: &Membership) -> String {
     format!("no interface has {}", membership.own.ip())
-}
-
-/// Joins words into one line that a shell reads back unchanged.
-pub(crate) fn shell_line(words: &[impl AsRef<OsStr>]) -> String {
-    words.iter().map(shell::quote).collect::<Vec<_>>().join(" ")
 }

@@ -11,7 +11,6 @@
 //! - [`timers`]: the timer flags that the launcher adds by default
 //! - [`leave_opt_out`]: how the launcher turns the daemon's leave message off
 //! - [`migration_guard`]: whether a step of `--migrate` would cut the member off
-//! - [`rehearsal`]: whether a restart would succeed
 
 mod container_hints;
 pub(crate) mod handover;
@@ -20,7 +19,6 @@ pub(crate) mod leave_opt_out;
 pub(crate) mod log;
 mod migration_guard;
 mod patterns;
-pub(crate) mod rehearsal;
 pub(crate) mod supervisor;
 pub(crate) mod timers;
 pub(crate) mod wrapper;

@@ -15,9 +15,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::handover::Handover;
 use super::handover::plan::Plan;
 use super::log::{log, warn};
-use super::rehearsal;
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::rehearsal;
 use crate::sys::kill_on_parent_exit;
 use crate::sys::signals::{self, Blocked};
 

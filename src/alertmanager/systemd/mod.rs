@@ -14,8 +14,8 @@ use std::{fs, io};
 
 use super::command::binary_in_line;
 use super::flags::{Flags, address_flag_in};
-use super::launch::rehearsal;
 use super::observe::discover::{self, Process};
+use super::rehearsal;
 use super::words;
 use crate::sys::command::run;
 use crate::sys::file;

@@ -13,11 +13,11 @@ use std::process::Command;
 use std::{fs, io};
 
 use crate::alertmanager::flags::Migration;
-use crate::alertmanager::launch::launcher::shell_line;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::words;
 use crate::sys::file;
 use crate::sys::systemd::{is_booted, systemctl};
+use crate::text::shell;
 
 const DIRECTORY: &str = "/etc/systemd/hushwire";
 pub(crate) const LAUNCH: &str = "/etc/systemd/hushwire/launch";
@@ -61,8 +61,8 @@ impl Mode<'_> {
             Self::Overlay { config, migration, adds_timers, .. } => {
                 format!(
                     "overlay\nhushwire={}\nconfig={}\nmigrate={}\nno_timers={}",
-                    shell_line(&[std::env::current_exe()?]),
-                    shell_line(&[std::path::absolute(config)?]),
+                    shell::line(&[std::env::current_exe()?]),
+                    shell::line(&[std::path::absolute(config)?]),
                     migration.map_or("", Migration::name),
                     if adds_timers { "" } else { "yes" },
                 )
@@ -74,7 +74,7 @@ impl Mode<'_> {
         Ok(format!(
             "# Written by `hushwire attach` or `detach`. Without this file, the unit starts with its own flags.\n\
              mode={mode}\nnames={}\n",
-            shell_line(&[names.join(" ")])
+            shell::line(&[names.join(" ")])
         ))
     }
 }
@@ -109,7 +109,7 @@ pub(crate) fn is_any_attached() -> bool {
 /// Returns the units that are attached with a configuration file.
 pub(crate) fn attached_with(config: &Path) -> Vec<String> {
     let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
-    let line = format!("\nconfig={}\n", shell_line(&[config]));
+    let line = format!("\nconfig={}\n", shell::line(&[config]));
     let mut units = units();
     units.retain(|unit| read(unit).is_some_and(|text| text.contains(&line)));
     units

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use super::{Environment, Failure, remark};
 use crate::alertmanager::command::is_missing;
 use crate::alertmanager::flags::Migration;
-use crate::alertmanager::launch::launcher::{Launcher, shell_line};
+use crate::alertmanager::launch::launcher::Launcher;
 use crate::alertmanager::launch::wrapper::{CommandEnvironment, Invocation};
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::output::Output;
@@ -21,6 +21,7 @@ use crate::cli::{ConfigFile, seconds};
 use crate::deployment::Deployment;
 use crate::process::LastKnownGood;
 use crate::sys::file;
+use crate::text::shell;
 
 /// Run an Alertmanager on the overlay
 ///
@@ -128,7 +129,7 @@ pub(super) fn run(
 
     let launcher = Launcher {
         invocation: Invocation::parse(&arguments.command, &inherited),
-        launcher_command_line: shell_line(own_arguments),
+        launcher_command_line: shell::line(own_arguments),
         membership_sources: Sources {
             name: arguments.name.clone(),
             published: published.collect(),
@@ -160,7 +161,7 @@ pub(super) fn run(
         let Err(error) = launcher.run(arguments.wait);
         error
     };
-    Err(Failure::failed(format_args!("cannot run {}: {error}", shell_line(&[launcher.program()]))))
+    Err(Failure::failed(format_args!("cannot run {}: {error}", shell::line(&[launcher.program()]))))
 }
 
 pub(super) fn install_launcher(
