@@ -16,7 +16,7 @@ const HELP_TEXT: [&str; 2] = ["Alertmanager configuration", "file name."];
 
 /// Returns the position of Alertmanager's binary in a command. `search_path` is the value of
 /// `$PATH`.
-pub(super) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usize> {
+pub(crate) fn find_binary(words: &[OsString], search_path: &OsStr) -> Option<usize> {
     let mut candidates = Vec::new();
     for (at, word) in words.iter().enumerate() {
         if let Some(file) = executable(word, search_path)
@@ -70,7 +70,7 @@ fn awaits_value(word: &str) -> bool {
 }
 
 /// Returns true if a file is Alertmanager's binary.
-pub(super) fn is_binary(path: &Path) -> bool {
+pub(crate) fn is_binary(path: &Path) -> bool {
     has_alertmanager_name(path) || has_help_text(path)
 }
 
@@ -79,7 +79,7 @@ fn has_alertmanager_name(path: &Path) -> bool {
 }
 
 /// Returns the file that a word would execute.
-pub(super) fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
+pub(crate) fn executable(word: &OsStr, search_path: &OsStr) -> Option<PathBuf> {
     let is_executable = |path: &PathBuf| {
         path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
@@ -100,7 +100,7 @@ pub(crate) fn is_missing(word: &OsStr, search_path: &OsStr) -> bool {
 
 /// Returns true for a compiled program. An unreadable file counts as compiled, because a script
 /// must be readable to run.
-pub(super) fn is_elf(path: &Path) -> bool {
+pub(crate) fn is_elf(path: &Path) -> bool {
     let Ok(mut file) = File::open(path) else { return true };
     let mut start = [0; 4];
     file.read_exact(&mut start).is_ok() && start == *b"\x7fELF"
@@ -113,7 +113,7 @@ fn has_help_text(path: &Path) -> bool {
 }
 
 /// Returns true if a file of any size contains a text. Returns false if the file cannot be read.
-pub(super) fn contains(path: &Path, text: &str) -> bool {
+pub(crate) fn contains(path: &Path, text: &str) -> bool {
     const CHUNK_LEN: u64 = 1 << 16;
     let text = text.as_bytes();
     let (Ok(file), Some(first)) = (File::open(path), text.first()) else { return false };
@@ -131,7 +131,7 @@ pub(super) fn contains(path: &Path, text: &str) -> bool {
 }
 
 /// Returns the byte offset at which a line of a script or unit seems to invoke Alertmanager.
-pub(super) fn binary_in_line(line: &str) -> Option<usize> {
+pub(crate) fn binary_in_line(line: &str) -> Option<usize> {
     const QUOTES: [char; 2] = ['"', '\''];
     let is_argument = |word: &&str| {
         let word = word.trim_start_matches(QUOTES);

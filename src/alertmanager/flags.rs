@@ -53,7 +53,7 @@ impl Migration {
     }
 
     /// Returns the launcher's log message for this step.
-    pub(super) fn describe(self) -> &'static str {
+    pub(crate) fn describe(self) -> &'static str {
         match self {
             Self::Listen => "migration step 1, gossip is in plaintext",
             Self::Advertise => "migration step 2, gossip is still partly in plaintext",
@@ -264,17 +264,17 @@ pub(crate) fn alone() -> Vec<String> {
 }
 
 /// Returns true if an argument is the listen flag, with or without its value.
-pub(super) fn is_listen_flag(argument: impl AsRef<OsStr>) -> bool {
+pub(crate) fn is_listen_flag(argument: impl AsRef<OsStr>) -> bool {
     argument.as_ref().as_bytes().starts_with(LISTEN.as_bytes())
 }
 
 /// Returns the first address flag that is a word in a line of a unit or script.
-pub(super) fn address_flag_in(line: &str) -> Option<&'static str> {
+pub(crate) fn address_flag_in(line: &str) -> Option<&'static str> {
     line.split([' ', '=', '"', '\'']).find_map(address_flag)
 }
 
 /// Returns the address flag with this name.
-pub(super) fn address_flag(name: &str) -> Option<&'static str> {
+pub(crate) fn address_flag(name: &str) -> Option<&'static str> {
     ADDRESS_FLAGS.into_iter().find(|flag| *flag == name)
 }
 

@@ -6,7 +6,7 @@
 /// Returns the words of a text without its comments and quotes. `NAME=` is a word of its own.
 ///
 /// If a quote is not closed, which systemd tolerates, the text is split at whitespace instead.
-pub(super) fn unquoted(text: &str) -> Vec<String> {
+pub(crate) fn unquoted(text: &str) -> Vec<String> {
     split(&text.chars().collect::<Vec<_>>())
         .unwrap_or_else(|| text.split_whitespace().map(str::to_owned).collect())
 }
@@ -82,7 +82,7 @@ fn after_continuation(text: &[char]) -> Option<&[char]> {
 }
 
 /// Returns the paths and names in a line, whatever its quotes.
-pub(super) fn tokens(line: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn tokens(line: &str) -> impl Iterator<Item = &str> {
     let parts = line.split(|c: char| !c.is_ascii_alphanumeric() && !"_./@-".contains(c));
     parts.filter(|token| !token.is_empty())
 }

@@ -4,9 +4,9 @@
 use clap::{Args, ValueEnum};
 
 use super::Failure;
-use crate::alertmanager::launch::handover::exchange;
-use crate::alertmanager::launch::handover::plan::Plan;
 use crate::cli::output::Output;
+use crate::launcher::handover::exchange;
+use crate::launcher::handover::plan::Plan;
 
 /// Exchange the state with the plain pods of a StatefulSet; the launcher runs this
 #[derive(Debug, Args)]

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use super::check::Check;
 use crate::alertmanager::flags::{START_DELAY, parse_duration};
-use crate::alertmanager::launch::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
 use crate::alertmanager::observe::api::Labels;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
 use crate::health::cause::{Cause, Context};
+use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
 use crate::text::{self, duration};
 
 /// Alertmanager's default.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::check::{Check, THIS_MACHINE};
 use crate::alertmanager::flags::Flags;
-use crate::alertmanager::launch::timers;
 use crate::deployment::{Advice, Deployment};
 use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, TimerSource, Timers};
 use crate::doctor::facts::gossip::SlowPeer;
 use crate::health::cause::{Cause, Context};
+use crate::launcher::timers;
 
 const PROBE: &str = "--cluster.probe-interval";
 const PUSH_PULL: &str = "--cluster.pushpull-interval";

@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::alertmanager::launch::leave_opt_out;
 use crate::alertmanager::observe::sockets::{Sockets, accepts};
+use crate::launcher::leave_opt_out;
 use crate::overlay::{NetnsTarget, Reconciler};
 use crate::process::channel::ToWorker;
 use crate::process::clock::monotonic;

@@ -26,10 +26,10 @@ use rustix::process::{
     test_kill_process_group, wait,
 };
 
-use crate::alertmanager::launch::log::warn;
-use crate::alertmanager::launch::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::alertmanager::observe::discover::Process;
 use crate::deployment::Deployment;
+use crate::launcher::log::warn;
+use crate::launcher::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::spawn;
 use tunnel::Tunnel;

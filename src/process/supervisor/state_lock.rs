@@ -10,7 +10,7 @@ use std::path::Path;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use crate::alertmanager::launch::log::warn;
+use crate::launcher::log::warn;
 use crate::sys::file::create_readable_directory;
 
 pub(super) struct StateLock {

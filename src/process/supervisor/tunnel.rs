@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Pid;
 
 use super::state_lock::StateLock;
-use crate::alertmanager::launch::log::warn;
+use crate::launcher::log::warn;
 
 /// The delay before the first restart. It is short, because Alertmanager may mark a member as
 /// failed after 4 s of silence.

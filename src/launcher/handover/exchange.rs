@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 use super::plan::Plan;
 use super::sibling::{Sibling, TIMEOUT};
-use crate::alertmanager::launch::log::{log, warn};
 use crate::alertmanager::memberlist::{self, State};
 use crate::alertmanager::observe::api::{self, Api};
+use crate::launcher::log::{log, warn};
 use crate::sys::parallel;
 
 /// How often to try the API of a member that is starting. Once it answers, the pod becomes ready,

@@ -1,7 +1,7 @@
 //! Starts an Alertmanager with the overlay's flags. This code runs as Alertmanager's user, and has
 //! no key.
 //!
-//! - [`launcher`]: runs Alertmanager on the overlay, or alone until the overlay is up
+//! - [`exec`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`supervisor`]: stays as Alertmanager's parent, to restart it when the overlay is up
 //! - [`handover`]: carries the state between Kubernetes pods with and without hushwire
 //! - [`log`]: writes the messages of the launcher and the supervisor
@@ -13,8 +13,8 @@
 //! - [`migration_guard`]: whether a step of `--migrate` would cut the member off
 
 mod container_hints;
+pub(crate) mod exec;
 pub(crate) mod handover;
-pub(crate) mod launcher;
 pub(crate) mod leave_opt_out;
 pub(crate) mod log;
 mod migration_guard;
