@@ -7,9 +7,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::thread;
 use std::time::Duration;
 
-use crate::alertmanager::convergence::port_probe::{Response, UdpPing};
 use crate::alertmanager::memberlist::Alive;
 use crate::alertmanager::{census, memberlist};
+use crate::readiness::port_probe::{Response, UdpPing};
 
 /// UDP counts as blocked only if all pings of all rounds go unanswered. If half of the datagrams
 /// are lost in each direction, that happens by chance once in 30 million checks.

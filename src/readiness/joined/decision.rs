@@ -8,12 +8,12 @@ use super::Joined;
 use super::obstacle::Obstacle;
 use super::splits::{Responder, shared_position_problem, splits, unanswered};
 use crate::alertmanager::census::member_of;
-use crate::alertmanager::convergence::witnesses::{Reporters, liveness_evidence, not_reported};
-use crate::alertmanager::convergence::{connectivity, not_loaded};
 use crate::alertmanager::memberlist::{Alive, Member};
 use crate::config::model::Config;
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::status::Status;
+use crate::readiness::witnesses::{Reporters, liveness_evidence, not_reported};
+use crate::readiness::{connectivity, not_loaded};
 
 /// The reason for the check. It determines which obstacles are tolerated.
 #[derive(Clone, Copy, PartialEq, Eq)]

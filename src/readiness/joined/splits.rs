@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::alertmanager::census::{self, Answer, Identity};
-use crate::alertmanager::convergence::describe;
 use crate::alertmanager::memberlist::{Alive, Error, Member};
+use crate::readiness::describe;
 
 /// The shortest timeout of one state exchange.
 pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -22,10 +22,10 @@ use replication::Replication;
 use warmup::{Api, Local, Timers, Warmup};
 use witnesses::{Reporters, not_reported};
 
-use super::census::{member_of, own_member};
-use super::flags::START_DELAY;
-use super::memberlist::{self, Alive, Error, Member};
-use super::observe::observed::{self, Observed};
+use crate::alertmanager::census::{member_of, own_member};
+use crate::alertmanager::flags::START_DELAY;
+use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::observe::observed::{self, Observed};
 use crate::config::model::Config;
 use crate::control::uapi::{fetch_cluster, fetch_label};
 use crate::health::cause::{Cause, Context};
