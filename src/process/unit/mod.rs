@@ -21,8 +21,10 @@ use std::process::Command;
 use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
+use crate::health::status::Status;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::sys::{command, file};
+use crate::tunnel::PublicKey;
 
 /// Returns the directory into which a unit copies its keys.
 fn key_copies(unit: &str) -> PathBuf {
@@ -213,6 +215,12 @@ fn without_general_reset(text: &str) -> String {
         !is_general || line.split_whitespace().collect::<String>() != "LoadCredential="
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns true if a running hushwire uses keys that differ from the installed keys.
+pub(crate) fn has_old_key(running: &Status, installed: &PublicKey, unit: Option<&Unit>) -> bool {
+    running.interface.public_key != installed.to_string()
+        || unit.is_some_and(|unit| unit.has_new_key(running.pid))
 }
 
 #[cfg(test)]

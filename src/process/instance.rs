@@ -9,13 +9,11 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::is_same_file;
 use crate::config::model::Config;
 use crate::control::uapi::{self, ClientError, fetch_status};
 use crate::health::status::Status;
 use crate::process::LastKnownGood;
-use crate::process::unit::Unit;
-use crate::tunnel::PublicKey;
+use crate::sys::file::is_same_file;
 
 /// How long to wait for a slow hushwire to respond. The parent replaces a hung worker well within
 /// this time.
@@ -24,26 +22,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The hushwire instance for a configuration file. It may be stopped.
 #[derive(Clone, Copy)]
-pub(super) struct Daemon<'a> {
-    pub(super) path: &'a Path,
-    pub(super) interface: &'a str,
+pub(crate) struct Daemon<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) interface: &'a str,
 }
 
 impl<'a> Daemon<'a> {
-    pub(super) fn of(config: &'a Config) -> Self {
+    pub(crate) fn of(config: &'a Config) -> Self {
         Self { path: &config.path, interface: &config.interface.name }
     }
 
     /// Returns the daemon's state, or `None` if it is stopped. Retries while the daemon is slow to
     /// respond.
-    pub(super) fn state(self) -> Result<Option<Status>, ClientError> {
+    pub(crate) fn state(self) -> Result<Option<Status>, ClientError> {
         self.state_while(|| false)
     }
 
     /// Like [`Self::state`], but also waits for the daemon to appear while `is_expected` returns
     /// true.
     #[expect(clippy::disallowed_methods, reason = "it measures its own timeout")]
-    pub(super) fn state_while(
+    pub(crate) fn state_while(
         self,
         is_expected: impl Fn() -> bool,
     ) -> Result<Option<Status>, ClientError> {
@@ -67,7 +65,7 @@ impl<'a> Daemon<'a> {
     }
 
     /// Queries the daemon once, for a caller that retries by itself or can do without the state.
-    pub(super) fn poll(self) -> Result<Option<Status>, ClientError> {
+    pub(crate) fn poll(self) -> Result<Option<Status>, ClientError> {
         // The interface's name in the file may have changed since the daemon loaded it, so also try
         // the name in the last good configuration.
         let previous_name =
@@ -89,10 +87,4 @@ impl<'a> Daemon<'a> {
     fn uses_same_config(self, state: &Status) -> bool {
         state.configuration.as_ref().is_some_and(|running| is_same_file(&running.path, self.path))
     }
-}
-
-/// Returns true if a running hushwire uses keys that differ from the installed keys.
-pub(super) fn has_old_key(running: &Status, installed: &PublicKey, unit: Option<&Unit>) -> bool {
-    running.interface.public_key != installed.to_string()
-        || unit.is_some_and(|unit| unit.has_new_key(running.pid))
 }
