@@ -279,7 +279,7 @@ pub(crate) fn address_flag(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the text between `--web.listen-address` and the next flag in a line of a unit or script.
-pub(super) fn web_address_in(line: &str) -> Option<&str> {
+pub(crate) fn web_address_in(line: &str) -> Option<&str> {
     line.split_once(WEB_LISTEN)?.1.split("--").next()
 }
 

@@ -11,8 +11,8 @@ use crate::cli::ConfigFile;
 use crate::cli::output::{Output, OutputError};
 use crate::config::load_for_all;
 use crate::overlay::{self, Removal};
-use crate::process::unit::firewall::{self, Installed};
 use crate::process::{InService, LastKnownGood};
+use crate::setup::unit::firewall::{self, Installed};
 
 /// Install the firewall table that keeps gossip in the overlay
 ///

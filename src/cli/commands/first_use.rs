@@ -15,8 +15,8 @@ use crate::config::{Errors, network};
 use crate::control::uapi::{ClientError, fetch_status};
 use crate::overlay::foreign::{self, Claim};
 use crate::process::resolver::dns::name_servers;
-use crate::process::unit::Unit;
 use crate::process::{InService, LastKnownGood};
+use crate::setup::unit::Unit;
 use crate::sys::udp::Udp;
 
 /// Refuses the first conflict of a configuration, which the service will read at `service_path`.

@@ -10,7 +10,7 @@ use crate::config::model::{Config, Keys};
 use crate::config::{self, Document, Errors, ServiceUser, loader};
 use crate::deployment::Deployment;
 use crate::process::LastKnownGood;
-use crate::process::unit::Unit;
+use crate::setup::unit::Unit;
 
 /// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the
 /// service can read the files: hushwire may have been started by hand.

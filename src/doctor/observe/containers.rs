@@ -20,7 +20,7 @@ use crate::doctor::facts::containers::{
 };
 use crate::health::warning::{Kind, Warning};
 use crate::process::parent::netns_capabilities;
-use crate::process::unit::{Unit, sandbox};
+use crate::setup::unit::{Unit, sandbox};
 use crate::text::flag;
 
 /// Total timeout for all requests to Docker.

@@ -11,8 +11,8 @@ use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::doctor::facts::{Daemon, Facts};
 use crate::health::warning::Warning;
-use crate::process::unit::sandbox;
 use crate::process::{LastKnownGood, drift};
+use crate::setup::unit::sandbox;
 use crate::sys::parallel;
 
 type Loaded = Result<(Config, Keys), Errors>;

@@ -6,9 +6,9 @@ use std::io;
 use std::path::PathBuf;
 
 use super::{hooks, saved_ruleset};
-use crate::alertmanager::install::uninstall::{self, Plan};
 use crate::alertmanager::systemd::Service;
 use crate::alertmanager::systemd::record::{self, Mode};
+use crate::setup::uninstall::{self, Plan};
 use crate::sys::command::run;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::text::flag;

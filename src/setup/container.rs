@@ -16,15 +16,14 @@ use crate::overlay;
 use crate::process::LastKnownGood;
 use crate::process::drift::Drift;
 use crate::process::instance::Daemon;
-use crate::process::unit::has_old_key;
-use crate::process::unit::transaction::{Transaction, state_file};
-use crate::process::unit::{Unit, firewall};
+use crate::setup::unit::has_old_key;
+use crate::setup::unit::transaction::{Transaction, state_file};
+use crate::setup::unit::{Unit, firewall};
 use crate::sys::command;
 use crate::sys::namespace::Namespace;
 use crate::tunnel::PublicKey;
 
-const DROP_IN: &str =
-    include_str!("../../../../../config/systemd/hushwire.service.d/container.conf");
+const DROP_IN: &str = include_str!("../../config/systemd/hushwire.service.d/container.conf");
 /// The suffix of the file in which `attach` records its steps, so that `detach` can undo them.
 const RECORD: &str = ".attach";
 /// The suffix of the file that names the interface's previous container, until the firewall table
@@ -36,16 +35,16 @@ const MAX_POLLS: usize = 100;
 
 /// hushwire's service, and its shared configuration, without the override in the file
 /// `hushwire.netns`.
-pub(super) struct Host {
-    pub(super) unit: Unit,
-    pub(super) config: Config,
+pub(crate) struct Host {
+    pub(crate) unit: Unit,
+    pub(crate) config: Config,
     /// The public key that belongs to the installed private key.
-    pub(super) public_key: PublicKey,
+    pub(crate) public_key: PublicKey,
 }
 
 /// The effect of `attach` on the service.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attached {
+pub(crate) enum Attached {
     Unchanged,
     /// hushwire was already attached to the container, and has reloaded a changed configuration
     /// file.
@@ -54,7 +53,7 @@ pub(super) enum Attached {
 }
 
 /// The effect of `detach` on the service.
-pub(super) enum Detached {
+pub(crate) enum Detached {
     Unchanged,
     Kept,
     Stopped,
@@ -63,7 +62,7 @@ pub(super) enum Detached {
 impl Host {
     /// Ensures that hushwire has loaded its current files, and keeps its interface in the container
     /// that `netns` names. If `netns` is `None`, the override in `hushwire.netns` is removed.
-    pub(super) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
+    pub(crate) fn attach(&self, netns: Option<&Netns>, may_restart: bool) -> io::Result<Attached> {
         // Get the previous container from the files as well as from the daemon, which may be
         // stopped.
         let previous = self.own_netns().or_else(|| self.config.interface.netns.clone());
@@ -123,7 +122,7 @@ impl Host {
     }
 
     /// Undoes [`Self::attach`], except for the launcher's copy.
-    pub(super) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
+    pub(crate) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
         let pending_cleanup = self.leaving();
         let detached = self.in_transaction(|transaction| {
             let path = transaction.state_file(RECORD);
@@ -174,18 +173,18 @@ impl Host {
     }
 
     /// Returns the interface's previous container, if a killed command has not cleaned it up.
-    pub(super) fn leaving(&self) -> Option<Netns> {
+    pub(crate) fn leaving(&self) -> Option<Netns> {
         leaving(&self.config.path, &self.config.docker_socket)
     }
 
     /// Returns the namespace that this machine's `hushwire.netns` names.
-    pub(super) fn own_netns(&self) -> Option<Netns> {
+    pub(crate) fn own_netns(&self) -> Option<Netns> {
         Netns::read_beside(&self.config.path, &self.config.docker_socket)
     }
 
     /// Returns hushwire's state, or `None` if hushwire is stopped or does not respond. The two
     /// cases need no distinction, because `attach` restarts hushwire in both.
-    pub(super) fn status(&self) -> Option<Status> {
+    pub(crate) fn status(&self) -> Option<Status> {
         Daemon::of(&self.config).poll().ok()?
     }
 
@@ -324,7 +323,7 @@ impl Host {
 
 /// Returns the interface's previous container, if a killed command has not cleaned it up. `config`
 /// is the path of the service's configuration file.
-pub(super) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
+pub(crate) fn leaving(config: &Path, socket: &Path) -> Option<Netns> {
     read_leaving(&state_file(config, LEAVING_SUFFIX), socket)
 }
 

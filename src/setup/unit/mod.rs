@@ -18,10 +18,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::KEY_COPIES;
 use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
 use crate::health::status::Status;
+use crate::process::KEY_COPIES;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::sys::{command, file};
 use crate::tunnel::PublicKey;

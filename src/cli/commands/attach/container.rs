@@ -1,10 +1,8 @@
 //! `hushwire attach docker:NAME` and `hushwire detach docker:NAME`: decide whether the interface
-//! may move into or out of a container. [`host`] makes the changes.
+//! may move into or out of a container. [`crate::setup::container`] makes the changes.
 //!
 //! These commands never create, stop or change a container. They print the lines to add to the
 //! container's definition.
-
-mod host;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,8 +13,6 @@ use crate::alertmanager::container::additions::Additions;
 use crate::alertmanager::container::{self, AlertmanagerContainer};
 use crate::alertmanager::find_member;
 use crate::alertmanager::flags::Migration;
-use crate::alertmanager::install::port_holder::PortHolder;
-use crate::alertmanager::install::uninstall::CONFIG_DIRECTORY;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::live_cluster::{self, LiveCluster};
 use crate::alertmanager::observe::discover::Process;
@@ -39,11 +35,13 @@ use crate::overlay;
 use crate::pages::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE};
 use crate::process::drift::Drift;
 use crate::process::instance::Daemon;
-use crate::process::unit::{Unit, sandbox};
+use crate::setup::container::{Attached, Detached, Host};
+use crate::setup::port_holder::PortHolder;
+use crate::setup::uninstall::CONFIG_DIRECTORY;
+use crate::setup::unit::{Unit, sandbox};
 use crate::sys;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::text::{shell, wrap};
-use host::{Attached, Detached, Host};
 
 /// The prefix of an argument that names a container instead of a unit.
 pub(crate) const PREFIX: &str = "docker:";
@@ -247,8 +245,9 @@ fn config_path_for(target: &str) -> PathBuf {
         fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
     let mut configs =
         files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    let followed_netns =
-        |path: &Path| Netns::read_beside(path, socket).or_else(|| host::leaving(path, socket));
+    let followed_netns = |path: &Path| {
+        Netns::read_beside(path, socket).or_else(|| crate::setup::container::leaving(path, socket))
+    };
     let found = configs.find(|path| wanted.is_some() && followed_netns(path) == wanted);
     found.unwrap_or_else(|| DEFAULT_CONFIG.into())
 }

@@ -1,21 +1,21 @@
 //! Decides how `hushwire attach UNIT` moves a service to the overlay. Nothing here does I/O.
 
-use crate::alertmanager::install::attach::Restart;
+use crate::setup::attach::Restart;
 
 /// The options of the command, and the state left by an earlier `attach`.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Request {
-    pub(super) force: bool,
-    pub(super) migrate: bool,
-    pub(super) no_restart: bool,
+pub(crate) struct Request {
+    pub(crate) force: bool,
+    pub(crate) migrate: bool,
+    pub(crate) no_restart: bool,
     /// True if an earlier `attach` has begun to move the service to the overlay. That command may
     /// have been killed before it checked the cluster.
-    pub(super) has_begun: bool,
+    pub(crate) has_begun: bool,
 }
 
 /// The condition that must hold before anything is changed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Precondition {
+pub(crate) enum Precondition {
     None,
     /// The configuration must let the member go on gossiping with its old cluster.
     OldClusterReachable,
@@ -26,28 +26,28 @@ pub(super) enum Precondition {
 
 /// The state of this machine once the [`Precondition`] holds.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Facts {
+pub(crate) struct Facts {
     /// True if the service is attached already, with the same settings.
-    pub(super) is_applied: bool,
+    pub(crate) is_applied: bool,
     /// True if [`Precondition::Movable`] has found the member in a live cluster.
-    pub(super) is_in_live_cluster: bool,
-    pub(super) tunnel_runs: bool,
-    pub(super) is_strict: bool,
+    pub(crate) is_in_live_cluster: bool,
+    pub(crate) tunnel_runs: bool,
+    pub(crate) is_strict: bool,
     /// True if the running member has a `--cluster.peer`.
-    pub(super) has_peer_flags: bool,
+    pub(crate) has_peer_flags: bool,
 }
 
 /// How to restart the service, and how to verify the cluster afterwards.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Plan {
-    pub(super) restart: Restart,
-    pub(super) cluster_check: ClusterCheck,
+pub(crate) struct Plan {
+    pub(crate) restart: Restart,
+    pub(crate) cluster_check: ClusterCheck,
     /// True if the member may merge with a cluster that it was not part of, which needs a warning.
-    pub(super) may_merge: bool,
+    pub(crate) may_merge: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ClusterCheck {
+pub(crate) enum ClusterCheck {
     None,
     /// After the restart, the member must be in its cluster again, or the change is rolled back.
     Rejoined,
@@ -61,11 +61,11 @@ pub(super) enum ClusterCheck {
 
 impl Request {
     /// Returns true if this command must finish the work of an earlier one.
-    pub(super) fn is_repeated(self) -> bool {
+    pub(crate) fn is_repeated(self) -> bool {
         self.has_begun && !(self.force || self.no_restart || self.migrate)
     }
 
-    pub(super) fn precondition(self, is_applied: bool) -> Precondition {
+    pub(crate) fn precondition(self, is_applied: bool) -> Precondition {
         if self.force {
             Precondition::None
         } else if self.migrate {
@@ -77,7 +77,7 @@ impl Request {
         }
     }
 
-    pub(super) fn plan(self, facts: Facts) -> Plan {
+    pub(crate) fn plan(self, facts: Facts) -> Plan {
         let restart = if self.no_restart {
             Restart::No
         } else if facts.is_in_live_cluster {
