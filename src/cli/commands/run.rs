@@ -16,7 +16,8 @@ use super::{Environment, Failure, remark};
 use crate::alertmanager::flags::Migration;
 use crate::cli::{seconds, tunnel_environment};
 use crate::deployment::{Deployment, NOT_ROOT_FIX, RUN_VARIABLE};
-use crate::process::{LastKnownGood, supervisor};
+use crate::process::LastKnownGood;
+use crate::supervisor;
 use crate::sys::user::User;
 use crate::sys::{sandbox, signals, spawn};
 
