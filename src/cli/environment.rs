@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::commands::{DeviceEnvironment, Environment};
 use super::variables::{text, variable};
 use crate::config;
+use crate::daemon::ServiceEnvironment;
 use crate::deployment::Pod;
-use crate::process::ServiceEnvironment;
 
 pub(super) fn read() -> Environment {
     Environment {

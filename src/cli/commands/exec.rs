@@ -16,10 +16,10 @@ use crate::alertmanager::flags::Migration;
 use crate::alertmanager::membership::{Membership, Sources};
 use crate::cli::output::Output;
 use crate::cli::{ConfigFile, seconds};
+use crate::daemon::LastKnownGood;
 use crate::deployment::Deployment;
 use crate::launcher::exec::Launcher;
 use crate::launcher::wrapper::{CommandEnvironment, Invocation};
-use crate::process::LastKnownGood;
 use crate::sys::file;
 use crate::text::shell;
 

@@ -10,8 +10,8 @@ use super::{Environment, Failure, read_or_last_known_good, remark};
 use crate::cli::ConfigFile;
 use crate::cli::output::{Output, OutputError};
 use crate::config::load_for_all;
+use crate::daemon::{InService, LastKnownGood};
 use crate::overlay::{self, Removal};
-use crate::process::{InService, LastKnownGood};
 use crate::setup::unit::firewall::{self, Installed};
 
 /// Install the firewall table that keeps gossip in the overlay

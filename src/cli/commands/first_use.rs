@@ -13,9 +13,9 @@ use crate::alertmanager::observe::{listeners, sockets};
 use crate::config::model::Config;
 use crate::config::{Errors, network};
 use crate::control::uapi::{ClientError, fetch_status};
+use crate::daemon::resolver::dns::name_servers;
+use crate::daemon::{InService, LastKnownGood};
 use crate::overlay::foreign::{self, Claim};
-use crate::process::resolver::dns::name_servers;
-use crate::process::{InService, LastKnownGood};
 use crate::setup::unit::Unit;
 use crate::sys::udp::Udp;
 

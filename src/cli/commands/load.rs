@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use super::Environment;
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Document, Errors, ServiceUser, loader};
+use crate::daemon::LastKnownGood;
 use crate::deployment::Deployment;
-use crate::process::LastKnownGood;
 use crate::setup::unit::Unit;
 
 /// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::{Environment, Failure};
 use crate::cli::output::OutputError;
-use crate::process::resolver::{self, sandbox};
+use crate::daemon::resolver::{self, sandbox};
 
 /// Resolve a host name; `up` and `doctor` run this for each DNS lookup
 #[derive(Debug, Default, Args)]

@@ -17,9 +17,9 @@ use crate::config::model::Config;
 use crate::config::strict::Strict;
 use crate::config::{Netns, loader};
 use crate::control::uapi::{BindError, SOCKET_DIRECTORY};
+use crate::daemon::{InService, LastKnownGood};
 use crate::deployment::{Deployment, RUN_TMPFS};
 use crate::overlay;
-use crate::process::{InService, LastKnownGood};
 use crate::sys::{accounts, sandbox};
 use crate::text;
 

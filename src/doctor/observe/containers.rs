@@ -13,13 +13,13 @@ use crate::alertmanager::observe::discover::Process;
 use crate::config::model::Config;
 use crate::config::{self, Netns};
 use crate::container::engine::{Absent, Details, Docker};
+use crate::daemon::parent::netns_capabilities;
 use crate::deployment::Deployment;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::containers::{
     Container, Containers, MissingDropIn, Setup, UnusableSocket,
 };
 use crate::health::warning::{Kind, Warning};
-use crate::process::parent::netns_capabilities;
 use crate::setup::unit::{Unit, sandbox};
 use crate::text::flag;
 

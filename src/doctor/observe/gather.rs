@@ -8,10 +8,10 @@ use super::settle::fetch_settled;
 use crate::config::model::{Config, Keys};
 use crate::config::{self, Document, Errors};
 use crate::control::uapi::ClientError;
+use crate::daemon::{LastKnownGood, drift};
 use crate::deployment::Deployment;
 use crate::doctor::facts::{Daemon, Facts};
 use crate::health::warning::Warning;
-use crate::process::{LastKnownGood, drift};
 use crate::setup::unit::sandbox;
 use crate::sys::parallel;
 

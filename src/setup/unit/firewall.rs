@@ -16,8 +16,8 @@ use crate::config::strict::Strict;
 use crate::config::{self, Document};
 use crate::container::engine;
 use crate::control::uapi;
+use crate::daemon::parent::{InService, LastKnownGood, Removed, blocked_while_stopped, declared};
 use crate::overlay::{self, NetnsTarget, Removal};
-use crate::process::parent::{InService, LastKnownGood, Removed, blocked_while_stopped, declared};
 
 /// How many times to poll for the firewall table of a running hushwire. If another process has
 /// deleted the table, that hushwire needs a moment to reinstall it.

@@ -20,8 +20,8 @@ use std::process::Command;
 
 use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
+use crate::daemon::KEY_COPIES;
 use crate::health::status::Status;
-use crate::process::KEY_COPIES;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::sys::{command, file};
 use crate::tunnel::PublicKey;

@@ -8,8 +8,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::firewall;
+use crate::daemon::LastKnownGood;
 use crate::overlay::{self, NetnsTarget};
-use crate::process::LastKnownGood;
 use crate::sys::file;
 use crate::sys::systemd::systemctl;
 
