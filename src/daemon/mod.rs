@@ -2,7 +2,7 @@
 //!
 //! `hushwire up` has two: the [`parent`] is privileged, and never reads untrusted input; the
 //! [`worker`] has no capabilities, and reads keys and packets. They communicate over a [`channel`].
-//! A bare device (`hushwire wg0`, [`bare`]) has one process.
+//! A bare device (`hushwire wg0`, [`bare`]) has one process. Both run the loop in [`packets`].
 //!
 //! For the commands, [`instance`] finds the running daemon, and [`drift`] compares the file with
 //! what it has loaded.
@@ -16,6 +16,7 @@ mod error;
 pub(crate) mod instance;
 mod notifications;
 mod orphaned_netns;
+mod packets;
 pub(crate) mod parent;
 pub(crate) mod resolver;
 mod timer;

@@ -17,6 +17,7 @@ use crate::config::model::Config;
 use crate::daemon::channel::State;
 use crate::daemon::clock::{Clock, unix_time};
 use crate::daemon::debounce::Debounce;
+use crate::daemon::packets::{Ended, Handle, egress_probe};
 use crate::deployment::Deployment;
 use crate::health::cause::Cause;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
@@ -25,7 +26,6 @@ use crate::health::outages::record::{MachineRecord, Record, read_record, write_r
 use crate::health::strict::StrictState;
 use crate::health::warning::{Outside, migration_advice};
 use crate::health::wire::{self, FullReport, Request};
-use crate::packets::{Ended, Handle, egress_probe};
 use crate::text;
 use crate::tunnel::{Device, Health, PublicKey, Trouble};
 
@@ -544,7 +544,8 @@ mod tests {
     #[test]
     fn unknown_keys_fill_neither_the_log_nor_the_memory() {
         let (notices, _) = tokio::sync::mpsc::unbounded_channel();
-        let packets = crate::packets::start(Device::new(1, None), None, None, notices).unwrap();
+        let packets =
+            crate::daemon::packets::start(Device::new(1, None), None, None, notices).unwrap();
         let mut monitor = Monitor::new(Arc::new(packets), None);
         let log = tempfile::NamedTempFile::new().unwrap();
         let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));

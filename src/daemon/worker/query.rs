@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::daemon::packets::{Ended, Handle};
 use crate::health::wire::Request;
-use crate::packets::{Ended, Handle};
 use crate::tunnel::{Device, PublicKey};
 
 /// How long to wait for direct responses, and then again for relayed responses.

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::config::model::Config;
 use crate::config::strict::Latch;
-use crate::packets::{Ended, Handle};
+use crate::daemon::packets::{Ended, Handle};
 
 #[derive(Default)]
 pub(super) struct Rounds {

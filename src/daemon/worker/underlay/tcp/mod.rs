@@ -26,8 +26,8 @@ use self::backoff::Backoff;
 use crate::control::listener;
 use crate::daemon::channel::{FromWorker, Link};
 use crate::daemon::clock::Clock;
-use crate::packets::tcp::transport;
-use crate::packets::{Commands, Ended};
+use crate::daemon::packets::tcp::transport;
+use crate::daemon::packets::{Commands, Ended};
 use crate::sys::{tcp, udp};
 use crate::tunnel::PublicKey;
 

@@ -21,7 +21,7 @@ use crate::sys::udp::Sent;
 use crate::tunnel::{Device, PublicKey};
 
 /// The first epoll(7) token for TCP connections. Each connection adds its stream number to it.
-pub(in crate::packets) const FIRST_TOKEN: u64 = 1 << 32;
+pub(in crate::daemon::packets) const FIRST_TOKEN: u64 = 1 << 32;
 /// Maximum number of connections per peer. A peer needs one, and a second while it replaces the
 /// first.
 const MAX_PER_PEER: usize = 4;
@@ -31,7 +31,7 @@ const MAX_PER_PEER: usize = 4;
 /// To save a wakeup, the loop checks after half of this time if it is awake anyway.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(in crate::packets) struct Connections {
+pub(in crate::daemon::packets) struct Connections {
     epoll: Arc<OwnedFd>,
     last_stream: u32,
     open: BTreeMap<Stream, Connection>,
@@ -59,7 +59,7 @@ struct Connection {
 }
 
 impl Connections {
-    pub(in crate::packets) fn new(epoll: Arc<OwnedFd>) -> Self {
+    pub(in crate::daemon::packets) fn new(epoll: Arc<OwnedFd>) -> Self {
         Self {
             epoll,
             last_stream: 0,
@@ -72,7 +72,7 @@ impl Connections {
     }
 
     /// Returns a new identifier for a connection.
-    pub(in crate::packets) fn next_stream(&mut self) -> Stream {
+    pub(in crate::daemon::packets) fn next_stream(&mut self) -> Stream {
         self.last_stream = self.last_stream.wrapping_add(1);
         Stream(self.last_stream)
     }
@@ -80,7 +80,7 @@ impl Connections {
     /// Adds a connection, and closes the peer's oldest one if it has too many.
     ///
     /// The returned channel reports when the new connection closes.
-    pub(in crate::packets) fn add(
+    pub(in crate::daemon::packets) fn add(
         &mut self,
         now: Instant,
         device: &mut Device,
@@ -115,7 +115,7 @@ impl Connections {
     ///
     /// # Errors
     /// `WouldBlock` if the connection's queue is full, `NotConnected` if the connection is closed.
-    pub(in crate::packets) fn send(
+    pub(in crate::daemon::packets) fn send(
         &mut self,
         stream: Stream,
         transmit: &Transmit<'_>,
@@ -130,7 +130,7 @@ impl Connections {
     }
 
     /// Flushes a connection's queue, and passes its received datagrams to the device.
-    pub(in crate::packets) fn serve(
+    pub(in crate::daemon::packets) fn serve(
         &mut self,
         now: Instant,
         device: &mut Device,
@@ -156,7 +156,12 @@ impl Connections {
     }
 
     /// Closes a connection, if it is open.
-    pub(in crate::packets) fn close(&mut self, device: &mut Device, stream: Stream, reason: &str) {
+    pub(in crate::daemon::packets) fn close(
+        &mut self,
+        device: &mut Device,
+        stream: Stream,
+        reason: &str,
+    ) {
         let Some(connection) = self.open.remove(&stream) else { return };
         debug!(with = %connection.endpoint.address, reason, "TCP connection closed");
         // Remove the socket from epoll explicitly. Closing our descriptor is not enough while the
@@ -169,12 +174,12 @@ impl Connections {
     }
 
     /// Wakes a dialer, by dropping its sender, when any connection closes.
-    pub(in crate::packets) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
+    pub(in crate::daemon::packets) fn wake_when_closed(&mut self, dialer: oneshot::Sender<()>) {
         self.dialers_awaiting_close.push(dialer);
     }
 
     /// Wakes a dialer, by dropping its sender, when UDP fails with the peer or the peer connects.
-    pub(in crate::packets) fn wake_when_needed(
+    pub(in crate::daemon::packets) fn wake_when_needed(
         &mut self,
         now: Instant,
         peer: PublicKey,
@@ -185,13 +190,13 @@ impl Connections {
     }
 
     /// Returns the latest time for the next [`Self::handle_timeout`].
-    pub(in crate::packets) fn next_timeout(&self) -> Option<Instant> {
+    pub(in crate::daemon::packets) fn next_timeout(&self) -> Option<Instant> {
         let check = self.last_check.map(|checked| checked + CHECK_INTERVAL);
         self.deadlines.first().map(|(deadline, _)| *deadline).into_iter().chain(check).min()
     }
 
     /// Closes silent connections, and wakes the dialers that are needed.
-    pub(in crate::packets) fn handle_timeout(
+    pub(in crate::daemon::packets) fn handle_timeout(
         &mut self,
         now: Instant,
         device: &mut Device,

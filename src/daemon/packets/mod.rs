@@ -8,6 +8,8 @@
 //! network → UDP → receive → write → TUN → Alertmanager
 //! ```
 //!
+//! The loop never knows the configuration file or a host name.
+//!
 //! While UDP is blocked, TCP connections replace it in `send` and `receive`: see [`tcp`].
 //!
 //! There is only one thread, because most received packets cause a reply, which would have to wait

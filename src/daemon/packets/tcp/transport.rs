@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use crate::daemon::packets::{Commands, Ended, PacketLoop};
 use crate::net::datagram::{Endpoint, Stream};
-use crate::packets::{Commands, Ended, PacketLoop};
 use crate::tunnel::PublicKey;
 
 /// The length of a handshake initiation.
@@ -172,7 +172,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::packets::{Handle, start};
+    use crate::daemon::packets::{Handle, start};
     use crate::tunnel::{Device, DropReason, KEY_LEN};
 
     const LIMIT: Duration = Duration::from_secs(60);
