@@ -8,6 +8,7 @@ mod counting;
 mod endpoints;
 mod ingress_probe;
 mod limits;
+mod offload;
 mod queries;
 mod scale;
 mod sessions;

@@ -4,8 +4,8 @@ use fastrand::Rng;
 use hushwire::internals::net::ip::Headers;
 use hushwire::internals::net::offload::{Joiner, Offload, VnetHeader};
 
-use crate::inner::{ACK, CWR, FIN, Inner, PSH, SYN, UDP};
-use crate::{cut, join, joiner};
+use super::inner::{ACK, CWR, FIN, Inner, PSH, SYN, UDP};
+use super::{cut, join, joiner};
 
 /// Returns how many packets each write has.
 fn counts(joiner: &mut Joiner, packets: &[Vec<u8>]) -> Vec<usize> {
