@@ -26,7 +26,7 @@ readonly STEPS=(
 main() {
   cd "$(dirname "${BASH_SOURCE[0]}")/.."
   . scripts/lib/common.sh
-  . tests/guides.sh
+  . tests/support/guides.sh
   other=aarch64
   [[ $ARCH != aarch64 ]] || other=x86_64
   case "$# ${1-}" in

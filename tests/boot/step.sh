@@ -29,7 +29,7 @@ main() {
   hushwire=$run/hushwire work=$run/scratch reason=$run/$step.reason
   # $at is the process on the machine whose network namespace Alertmanager uses.
   current=$step at=1 alerts=0 expects_plaintext=false expects_empty_packets=false
-  . tests/guides.sh
+  . tests/support/guides.sh
   own_file=$(grep --files-with-matches "^$step() " tests/boot/steps/*.sh) || fail "tests/boot/steps has no function $step"
   for file in tests/boot/lib/*.sh "$own_file"; do
     # shellcheck source=/dev/null

@@ -17,7 +17,7 @@ readonly TIMEOUT=180
 : "${KUBECONFIG:?}"
 PATH=$ROOT/target/image:$PATH
 VERSION=$(hushwire --version | cut -d ' ' -f 2)
-. tests/guides.sh
+. tests/support/guides.sh
 for file in tests/kubernetes/{lib,steps}/*.sh; do
   # shellcheck source=/dev/null
   . "$file"

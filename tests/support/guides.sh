@@ -4,7 +4,7 @@
 # out in the same way, so that tests/guides/readme.rs finds those that no guide has.
 # shellcheck shell=bash
 
-guides_root=$(realpath "${BASH_SOURCE[0]%/*}/..")
+guides_root=$(realpath "${BASH_SOURCE[0]%/*}/../..")
 
 # guide_block NAME: prints that block, without the indentation of a list item. Calls the script's `fail` unless exactly one
 # guide has it.
