@@ -30,7 +30,7 @@ readonly PARTS='
   slow-machines       default  programs,build            its tests that wait for minutes
   timed               quick    programs,build            the tests that need an idle machine; with --quick, a selection
   other-suites        default  programs,build            small suites that need namespaces or programs
-  virtual-time        default  -                         tests/time
+  virtual-time        default  -                         tests/simulation
   format              default  -                         rustfmt, and the width of comments
   lints               default  programs                  shellcheck and clippy
   manifests           default  programs                  the types of the Kubernetes examples
@@ -46,7 +46,7 @@ readonly PARTS='
   workflows           all      programs                  actionlint
   documentation       all      -                         rustdoc
   dependencies        all      -                         cargo-deny
-  test-package-lints  all      -                         clippy for tests/{bench,fuzz,time}
+  test-package-lints  all      -                         clippy for tests/{bench,fuzz,simulation}
   architectures       all      -                         clippy for aarch64, type checks for others
   oldest-rust         all      -                         type checks with the oldest Rust
   release             all      -                         builds all files of a release
@@ -626,7 +626,7 @@ install_manifest_types() {
 
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
 part_virtual_time() {
-  cargo test "${PACKAGES[@]}" --package hushwire-time --quiet -- --show-output
+  cargo test "${PACKAGES[@]}" --package hushwire-simulation --quiet -- --show-output
 }
 
 as_root() {

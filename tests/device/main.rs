@@ -1,4 +1,4 @@
-//! The WireGuard device in memory, without sockets or a TUN. tests/time has what needs a virtual
+//! The WireGuard device in memory, without sockets or a TUN. tests/simulation has what needs a virtual
 //! clock.
 
 mod allocations;
