@@ -114,7 +114,7 @@ declare -rA ROOT_ONLY=(
   [full_resend_buffer_arrives_over_a_slow_connection]='a receive buffer beyond net.core.rmem_max'
 )
 # The small suites and the unit tests that open /dev/net/tun.
-readonly TUN_SUITES=(compromised_worker overlay promises sys)
+readonly TUN_SUITES=(compatibility compromised_worker overlay sys)
 readonly TUN_TESTS=firewall::tests::rules
 readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux setpriv:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential

@@ -431,7 +431,7 @@ mod tests {
     /// Returns the fixture with the name that this version gives the file.
     fn stored(suffix: &str) -> PathBuf {
         let path = state_file(Path::new(DEFAULT_PATH), suffix);
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises/attach_of_0_9");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/attach_of_0_9");
         Path::new(folder).join(path.file_name().unwrap())
     }
 

@@ -43,7 +43,7 @@ fn records_of_version_0_4_start_their_units() {
     std::fs::write(files.path().join("it's mine.toml"), other).expect("cannot write a file");
     install(&machine, files.path());
     let script = "cd /run/etc; rm -rf systemd; mkdir -p systemd/system
-        cp -r \"$0/tests/promises/records_of_0_4\" systemd/hushwire
+        cp -r \"$0/tests/compatibility/records_of_0_4\" systemd/hushwire
         install \"$0/src/alertmanager/systemd/launch.sh\" systemd/hushwire/launch
         install \"$0/src/alertmanager/systemd/generator.sh\" /run/generator
         install /bin/echo /run/bin/alertmanager";

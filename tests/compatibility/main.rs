@@ -30,7 +30,7 @@ use support::process::need;
 use support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use support::{manual, seconds, wait_for};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/promises");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility");
 const LINES: &str = include_str!("lines.txt");
 const UPGRADING: &str = include_str!("../../config/docs/upgrading.md");
 const COMMANDS: &str = include_str!("commands.txt");
