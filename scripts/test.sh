@@ -61,7 +61,7 @@ readonly PARTS='
   fuzz-build          extra    programs                  compiles the fuzz targets
   fuzz                extra    fuzz-build                runs each for 10 s
   publishing-build    extra    more-programs             compiles for the other architecture
-  publishing          extra    publishing-build,package  tests/publish.sh'
+  publishing          extra    publishing-build,package  tests/repository/publish.sh'
 
 # The tests of tests/machines for --quick: one or a few for each thing that every user relies on.
 readonly QUICK=(
@@ -511,11 +511,11 @@ part_fuzz() {
 }
 
 part_publishing_build() {
-  tests/publish.sh --build
+  tests/repository/publish.sh --build
 }
 
 part_publishing() {
-  HUSHWIRE=target/image/hushwire as_root tests/publish.sh
+  HUSHWIRE=target/image/hushwire as_root tests/repository/publish.sh
 }
 
 part_mistakes() {

@@ -1,7 +1,7 @@
 # Finds the code blocks of the guides by name, for the tests that type them.
 #
 # A guide names a block with an HTML comment on the line above it, which holds "block:" and the name. Tests spell each name
-# out in the same way, so that tests/guides/readme.rs finds those that no guide has.
+# out in the same way, so that tests/repository/guides/readme.rs finds those that no guide has.
 # shellcheck shell=bash
 
 guides_root=$(realpath "${BASH_SOURCE[0]%/*}/../..")

@@ -10,7 +10,7 @@ chart_needs_crds() {
 optional_objects() {
   at west monitoring
   at east monitoring
-  # Prometheus loads this at its next start. The rule waits for one scrape, not five minutes: tests/alerts.yml has its timing.
+  # Prometheus loads this at its next start. The rule waits for one scrape, not five minutes: tests/repository/alerts.yml has its timing.
   at east k get prometheusrule hushwire --output json | jq '.spec | del(.groups[1:]) | .groups[0].rules |=
     map(select(.record or .alert == "HushwireMembersMissing") | del(.for) | .expr |= gsub("2m"; "35s"))' >rules.yml
   at east k create configmap rules --from-file rules.yml

@@ -1,7 +1,7 @@
-# Tests of config/prometheus/alerts.yml: `promtool test rules tests/alerts.yml`.
+# Tests of config/prometheus/alerts.yml: `promtool test rules tests/repository/alerts.yml`.
 #
 # The tests of faults come first, with the alerts that fire before and after. Those of several clusters and of planned work follow.
-rule_files: [../config/prometheus/alerts.yml]
+rule_files: [../../config/prometheus/alerts.yml]
 evaluation_interval: 15s
 
 tests:

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::guides::{ROOT, guides};
-use crate::readme::{anchors, manual_pages};
+use super::blocks::{ROOT, guides};
+use super::readme::{anchors, manual_pages};
 
 /// A directory to install into.
 pub(crate) struct Tree(TempDir);
@@ -86,7 +86,7 @@ fn installer_removes_the_files_that_it_installed() {
 fn installer_keeps_only_an_edited_zone() {
     let tree = Tree::new();
     let zone = tree.path().join("etc/firewalld/zones/hushwire.xml");
-    let shipped = include_str!("../../config/firewalld/hushwire.xml");
+    let shipped = include_str!("../../../config/firewalld/hushwire.xml");
     fs::create_dir_all(zone.parent().unwrap()).unwrap();
     let settings = shipped.split_inclusive('\n').filter(|line| !line.contains("<!--"));
     fs::write(&zone, settings.collect::<String>().replace("hush0+", "hush0")).unwrap();

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::guides::{ROOT, files_below};
-use crate::installer::Tree;
-use crate::readme::{anchors, headings};
+use super::blocks::{ROOT, files_below};
+use super::installer::Tree;
+use super::readme::{anchors, headings};
 
 const INSTALLED: &str = "/usr/share/doc/hushwire/";
 
@@ -68,7 +68,7 @@ fn messages() -> Vec<String> {
     }));
 
     let mut names = vec![("the Ansible guide".to_owned(), "config/docs/ansible.md".to_owned())];
-    for definition in include_str!("../../src/pages.rs").split("const ").skip(1) {
+    for definition in include_str!("../../../src/pages.rs").split("const ").skip(1) {
         if let Some((name, rest)) = definition.split_once(": Page = Page(\"") {
             let (path, _) = rest.split_once('"').unwrap();
             names.push((format!("{{{name}}}"), format!("{INSTALLED}docs/{path}")));

@@ -10,16 +10,16 @@ use std::process::Command;
 use saphyr::{LoadableYamlNode, Yaml};
 use serde_json::{Value, json};
 
-use crate::guides;
+use super::blocks;
 
 const PAGES: [&str; 7] = [
-    include_str!("../../config/docs/kubernetes/README.md"),
-    include_str!("../../config/kubernetes/chart/README.md"),
-    include_str!("../../config/docs/kubernetes/gitops.md"),
-    include_str!("../../config/docs/kubernetes/migration.md"),
-    include_str!("../../config/docs/kubernetes/operations.md"),
-    include_str!("../../config/docs/kubernetes/setups.md"),
-    include_str!("../../config/docs/kubernetes/sites.md"),
+    include_str!("../../../config/docs/kubernetes/README.md"),
+    include_str!("../../../config/kubernetes/chart/README.md"),
+    include_str!("../../../config/docs/kubernetes/gitops.md"),
+    include_str!("../../../config/docs/kubernetes/migration.md"),
+    include_str!("../../../config/docs/kubernetes/operations.md"),
+    include_str!("../../../config/docs/kubernetes/setups.md"),
+    include_str!("../../../config/docs/kubernetes/sites.md"),
 ];
 
 fn load(text: &str) -> Yaml<'_> {
@@ -29,9 +29,9 @@ fn load(text: &str) -> Yaml<'_> {
 /// The operator cannot run in the test clusters, so its resource must equal the values that do.
 #[test]
 fn operator_resource_has_the_spec_of_the_stack_values() {
-    let values = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
+    let values = load(include_str!("../../../config/kubernetes/stack-sidecar.yaml"));
     // Nothing guards the resource, so its empty image has a type that the API server refuses.
-    let resource = include_str!("../../config/kubernetes/prometheus-operator.yaml");
+    let resource = include_str!("../../../config/kubernetes/prometheus-operator.yaml");
     let (before, after) = resource.split_once("&image []").expect("a list in place of the image");
     let resource = format!("{before}&image \"\"{after}");
     let resource = load(&resource);
@@ -62,9 +62,9 @@ fn earliest_kill(probe: &Yaml<'_>) -> i64 {
 fn launcher_awaits_a_late_sidecar_within_the_liveness_probe() {
     /// The seconds that Alertmanager itself may take to start.
     const START: i64 = 30;
-    let stack = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
-    let chart = load(include_str!("../../config/kubernetes/alertmanager-chart.yaml"));
-    let manifest = include_str!("../../config/pod/kubernetes/alertmanager.yaml");
+    let stack = load(include_str!("../../../config/kubernetes/stack-sidecar.yaml"));
+    let chart = load(include_str!("../../../config/kubernetes/alertmanager-chart.yaml"));
+    let manifest = include_str!("../../../config/pod/kubernetes/alertmanager.yaml");
     let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
 
     // The first test covers the resource of the operator.
@@ -85,12 +85,12 @@ fn launcher_awaits_a_late_sidecar_within_the_liveness_probe() {
 #[test]
 fn chart_and_examples_have_the_version_of_the_binary() {
     let version = env!("CARGO_PKG_VERSION");
-    let chart = load(include_str!("../../config/kubernetes/chart/Chart.yaml"));
+    let chart = load(include_str!("../../../config/kubernetes/chart/Chart.yaml"));
     assert_eq!([chart["version"].as_str(), chart["appVersion"].as_str()], [Some(version); 2]);
     for example in [
-        include_str!("../../config/kubernetes/stack-sidecar.yaml"),
-        include_str!("../../config/kubernetes/alertmanager-chart.yaml"),
-        include_str!("../../config/pod/kubernetes/alertmanager.yaml"),
+        include_str!("../../../config/kubernetes/stack-sidecar.yaml"),
+        include_str!("../../../config/kubernetes/alertmanager-chart.yaml"),
+        include_str!("../../../config/pod/kubernetes/alertmanager.yaml"),
     ] {
         let image =
             format!("image: &image \"\" # such as registry.example.org/hushwire:{version}\n");
@@ -181,9 +181,9 @@ fn lists_spell_out_what_the_api_server_would_add() {
 #[test]
 fn autoscaler_may_evict_our_local_volumes_and_no_others() {
     const ANNOTATION: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
-    let stack = load(include_str!("../../config/kubernetes/stack-sidecar.yaml"));
-    let chart = load(include_str!("../../config/kubernetes/alertmanager-chart.yaml"));
-    let manifest = include_str!("../../config/pod/kubernetes/alertmanager.yaml");
+    let stack = load(include_str!("../../../config/kubernetes/stack-sidecar.yaml"));
+    let chart = load(include_str!("../../../config/kubernetes/alertmanager-chart.yaml"));
+    let manifest = include_str!("../../../config/pod/kubernetes/alertmanager.yaml");
     let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
 
     // The first two tests cover the other files for the operator.
@@ -220,12 +220,12 @@ fn chart_has_copies_of_the_alerts_and_the_dashboard() {
 #[test]
 #[ignore = "needs promtool: scripts/test.sh runs it"]
 fn alerts_fire_for_their_reasons_alone() {
-    test_with_promtool(Path::new("tests/alerts.yml"));
+    test_with_promtool(Path::new("tests/repository/alerts.yml"));
 }
 
 #[test]
 fn scrape_configuration_labels_the_cluster_in_both_jobs() {
-    let text = guides::block("block:prometheus-scrape");
+    let text = blocks::block("block:prometheus-scrape");
     let jobs = &load(&text)["scrape_configs"];
     let label = |job: usize| jobs[job]["static_configs"][0]["labels"]["hushwire_config"].as_str();
     assert!(label(0).is_some());
@@ -372,7 +372,7 @@ fn no_stat_panel_is_green_without_current_data() {
 }
 
 fn panels() -> Vec<Value> {
-    let text = include_str!("../../config/prometheus/dashboard.json");
+    let text = include_str!("../../../config/prometheus/dashboard.json");
     let text = text.replace("$job", "hushwire").replace("$__rate_interval", "5m");
     let dashboard: Value = serde_json::from_str(&text).expect("JSON");
     dashboard["panels"].as_array().expect("panels").clone()
@@ -408,8 +408,8 @@ fn test_with_promtool(file: &Path) {
 
 #[test]
 fn every_alert_links_to_its_runbook() {
-    let runbook = include_str!("../../config/docs/monitoring.md");
-    let documents = Yaml::load_from_str(include_str!("../../config/prometheus/alerts.yml"));
+    let runbook = include_str!("../../../config/docs/monitoring.md");
+    let documents = Yaml::load_from_str(include_str!("../../../config/prometheus/alerts.yml"));
     let rules = documents.expect("YAML")[0]["groups"][0]["rules"].clone();
     let rules = rules.as_sequence().expect("rules");
     assert!(!rules.is_empty());

@@ -185,7 +185,7 @@ fn map_names_existing_files() {
 #[test]
 fn every_cause_has_a_detector() {
     let (_, rows) =
-        include_str!("../../src/health/cause/mod.rs").split_once("\ncauses! {").unwrap();
+        include_str!("../../../src/health/cause/mod.rs").split_once("\ncauses! {").unwrap();
     let rows = rows.split_once("\n}\n").unwrap().0.split("\n    }");
     let causes: Vec<_> =
         rows.filter_map(|row| row.split_once(" = \"")?.0.split_whitespace().last()).collect();
@@ -301,7 +301,7 @@ fn key_access(module: &Module) -> Vec<String> {
     } else if is_among(&["cli", "daemon::worker"]) {
         return Vec::new();
     }
-    let functions = include_str!("../../src/config/loader.rs").lines();
+    let functions = include_str!("../../../src/config/loader.rs").lines();
     let functions = functions.filter(|line| line.starts_with("pub"));
     let functions = functions.filter_map(|line| line.split_once("fn ")?.1.split(['(', '<']).next());
     let names: Vec<_> = functions.chain(["loader"]).collect();

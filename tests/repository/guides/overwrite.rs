@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::guides::block;
+use super::blocks::block;
 
 /// Runs a script in a directory, and returns true if it succeeds.
 fn run(directory: &TempDir, script: &str) -> bool {

@@ -15,13 +15,13 @@ use hushwire::internals::config::parse_for_all;
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use tempfile::TempDir;
 
-use crate::guides::{self, ROOT, files_below};
-use crate::manual_pages::section;
-use crate::shell;
+use super::blocks::{self, ROOT, files_below};
+use super::manual_pages::section;
+use super::shell;
 
 const HUSHWIRE: &str = env!("CARGO_BIN_EXE_hushwire");
-const README: &str = include_str!("../../README.md");
-const SECURITY: &str = include_str!("../../config/docs/security.md");
+const README: &str = include_str!("../../../README.md");
+const SECURITY: &str = include_str!("../../../config/docs/security.md");
 
 /// Also for the tests that plain `cargo test` does not run.
 #[test]
@@ -29,13 +29,13 @@ fn every_block_that_a_test_names_is_in_one_guide() {
     let folders = ["config", "scripts", "src", "tests"].map(|it| Path::new(ROOT).join(it));
     let mut names = BTreeSet::new();
     // The guides are among the files, so each name in them must be unique and precede a block.
-    for path in folders.iter().flat_map(|it| files_below(it)).chain(guides::guides()) {
+    for path in folders.iter().flat_map(|it| files_below(it)).chain(blocks::guides()) {
         let bytes = fs::read(path).unwrap();
         names.extend(block_names(&String::from_utf8_lossy(&bytes)).map(str::to_owned));
     }
     assert!(!names.is_empty());
     for name in names {
-        guides::block(&name);
+        blocks::block(&name);
     }
 }
 
@@ -43,11 +43,11 @@ fn every_block_that_a_test_names_is_in_one_guide() {
 #[test]
 fn every_copy_of_a_block_equals_it() {
     let mut count = 0;
-    for path in guides::guides() {
+    for path in blocks::guides() {
         for marked in fs::read_to_string(&path).unwrap().split("<!-- copy of ").skip(1) {
             let (name, rest) = marked.split_once(" -->").unwrap();
             let copies = contents(rest, |tag| matches!(tag, Tag::CodeBlock(_)));
-            assert_eq!(copies[0], guides::block(name), "{}: a copy of {name}", path.display());
+            assert_eq!(copies[0], blocks::block(name), "{}: a copy of {name}", path.display());
             count += 1;
         }
     }
@@ -90,7 +90,7 @@ fn every_configuration_in_a_code_block_is_accepted() {
 #[test]
 fn diagram_is_that_of_the_demo() {
     let is_diagram =
-        |it: &String| it.contains("hush0") && include_str!("../../scripts/demo.sh").contains(it);
+        |it: &String| it.contains("hush0") && include_str!("../../../scripts/demo.sh").contains(it);
     assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
@@ -103,7 +103,7 @@ fn create_shared_file(directory: &Path) -> String {
 
     let (mut printed, mut pasted) = (Vec::new(), Vec::new());
     for (config, block) in &machines {
-        let script = format!("{FUNCTION}\n{}", guides::block(block));
+        let script = format!("{FUNCTION}\n{}", blocks::block(block));
         let mut shell = Command::new("sh");
         let output = shell.args(["-ec", &script, HUSHWIRE]).env("CONFIG", config).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -122,12 +122,12 @@ fn quick_start_creates_the_shown_file() {
     let hushwire = |machine: &str, subcommand: &str| {
         let mut command = Command::new(HUSHWIRE);
         let config = directory.path().join(machine).join("hushwire.toml");
-        let state = crate::in_service::state_directory(&config);
+        let state = super::in_service::state_directory(&config);
         command.env("STATE_DIRECTORY", state.path());
         run(command.args([subcommand, "--config"]).arg(config).env_remove("CREDENTIALS_DIRECTORY"))
     };
     let file = create_shared_file(directory.path());
-    assert_eq!(without_keys(&file), without_keys(&guides::block("block:shared-file")));
+    assert_eq!(without_keys(&file), without_keys(&blocks::block("block:shared-file")));
 
     for machine in ["machine1", "machine2"] {
         let summary = hushwire(machine, "check");
@@ -143,9 +143,9 @@ fn quick_start_creates_the_shown_file() {
 /// The boot test types the guide, and deploys the shipped file.
 #[test]
 fn docker_guide_shows_the_shipped_file() {
-    let lines = include_str!("../../config/docker/compose.yml").split_inclusive('\n');
+    let lines = include_str!("../../../config/docker/compose.yml").split_inclusive('\n');
     let shipped: String = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
-    assert_eq!(guides::block("block:docker-compose-file"), shipped);
+    assert_eq!(blocks::block("block:docker-compose-file"), shipped);
 }
 
 /// A single mounted file keeps its old content when it is replaced, and the project's directory
@@ -168,8 +168,8 @@ fn every_shipped_compose_file_mounts_a_directory_of_its_own_for_the_configuratio
 #[test]
 fn new_cluster_publishes_no_port() {
     for file in [
-        include_str!("../../config/docker/compose.yml"),
-        include_str!("../../config/ansible/playbook.yml"),
+        include_str!("../../../config/docker/compose.yml"),
+        include_str!("../../../config/ansible/playbook.yml"),
     ] {
         assert!(file.contains(" network_mode: host") && !file.contains("ports:"), "{file}");
     }
@@ -207,15 +207,16 @@ fn every_shipped_compose_service_that_restarts_has_a_stop_signal() {
 /// Molecule runs the shipped files.
 #[test]
 fn ansible_guide_shows_the_shipped_files() {
-    let playbook = include_str!("../../config/ansible/playbook.yml");
-    assert_eq!(guides::block("block:ansible-playbook"), playbook);
-    let inventory = include_str!("../../config/ansible/inventory.yml");
-    assert_eq!(guides::block("block:ansible-inventory"), inventory);
+    let playbook = include_str!("../../../config/ansible/playbook.yml");
+    assert_eq!(blocks::block("block:ansible-playbook"), playbook);
+    let inventory = include_str!("../../../config/ansible/inventory.yml");
+    assert_eq!(blocks::block("block:ansible-inventory"), inventory);
 }
 
 #[test]
 fn every_dependency_is_explained() {
-    let (_, manifest) = include_str!("../../Cargo.toml").split_once("\n[dependencies]\n").unwrap();
+    let (_, manifest) =
+        include_str!("../../../Cargo.toml").split_once("\n[dependencies]\n").unwrap();
     let lines = manifest.lines().take_while(|line| !line.starts_with('['));
     let names: BTreeSet<_> = lines.filter_map(|line| Some(line.split_once(" = ")?.0)).collect();
     let rows = section(SECURITY, "Dependencies").lines().filter(|line| line.starts_with("| `"));
@@ -274,7 +275,7 @@ fn index_lists_every_page() {
 fn pages() -> Vec<(PathBuf, String)> {
     let tests = files_below(&Path::new(ROOT).join("tests"));
     let tests = tests.into_iter().filter(|it| it.ends_with("README.md"));
-    let paths = guides::guides().into_iter().chain(tests).chain(manual_pages());
+    let paths = blocks::guides().into_iter().chain(tests).chain(manual_pages());
     paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 

@@ -5,10 +5,10 @@
 # of scripts/image.sh, or $HUSHWIRE, and an unoptimised one for the other architecture.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/owner.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../../scripts/lib/owner.sh"
 shopt -s inherit_errexit
 
-readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/publish.sh [--build]
+readonly USAGE='usage: [HUSHWIRE=STATIC_BINARY] tests/repository/publish.sh [--build]
   --build  only installs the programs, and builds the binary for the other architecture'
 # An address of the namespace. Clients make exceptions from TLS for localhost.
 readonly HOST=192.0.2.1
@@ -24,7 +24,7 @@ readonly STEPS=(
 )
 
 main() {
-  cd "$(dirname "${BASH_SOURCE[0]}")/.."
+  cd "$(dirname "${BASH_SOURCE[0]}")/../.."
   . scripts/lib/common.sh
   . tests/support/guides.sh
   other=aarch64
@@ -37,14 +37,14 @@ main() {
       install_programs
       build
       [[ -n ${HUSHWIRE-} ]] || scripts/image.sh
-      in_namespaces tests/publish.sh --in-namespaces
+      in_namespaces tests/repository/publish.sh --in-namespaces
       ;;
     *) echo "$USAGE" >&2 && exit 2 ;;
   esac
 }
 
 fail() {
-  echo "tests/publish.sh: $*" >&2
+  echo "tests/repository/publish.sh: $*" >&2
   exit 1
 }
 

@@ -153,14 +153,14 @@ fn values<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
 
 #[test]
 fn workflows_name_one_exact_version_of_rust() {
-    let images = values(include_str!("../.github/workflows/test.yml"), "image: rust:");
+    let images = values(include_str!("../../.github/workflows/test.yml"), "image: rust:");
     assert!(matches!(images[..], [image] if image.split('.').count() == 3), "{images:?}");
-    assert_eq!(values(include_str!("../.github/workflows/weekly.yml"), "image: rust:"), images);
+    assert_eq!(values(include_str!("../../.github/workflows/weekly.yml"), "image: rust:"), images);
 }
 
 #[test]
 fn job_with_the_signing_key_pins_its_actions_by_commit() {
-    let actions = values(include_str!("../.github/workflows/release.yml"), "- uses: ");
+    let actions = values(include_str!("../../.github/workflows/release.yml"), "- uses: ");
     assert!(!actions.is_empty());
     for action in actions {
         let commit = action.split(['@', ' ']).nth(1).unwrap();
@@ -196,8 +196,9 @@ fn all_counts_notifications_early_and_leaves_five_parts_to_their_names() {
 
 #[test]
 fn weekly_workflow_runs_the_long_tests() {
-    let page = include_str!("../.github/RELEASING.md").split("## The long tests").nth(1).unwrap();
+    let page =
+        include_str!("../../.github/RELEASING.md").split("## The long tests").nth(1).unwrap();
     let commands = values(page.split("```").nth(1).unwrap(), "scripts/");
     assert!(commands.contains(&"test.sh --part publishing"), "{commands:?}");
-    assert_eq!(values(include_str!("../.github/workflows/weekly.yml"), "- scripts/"), commands);
+    assert_eq!(values(include_str!("../../.github/workflows/weekly.yml"), "- scripts/"), commands);
 }

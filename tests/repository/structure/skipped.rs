@@ -21,7 +21,7 @@ const APART: &str =
 
 #[test]
 fn every_omitted_suite_is_named() {
-    let tables = include_str!("../../Cargo.toml").split("\n[[test]]\n").skip(1);
+    let tables = include_str!("../../../Cargo.toml").split("\n[[test]]\n").skip(1);
     let omitted = tables.filter(|table| table.lines().any(|line| line == "test = false"));
     let omitted: Vec<_> = omitted.filter_map(|table| table.split('"').nth(1)).collect();
     assert_eq!(omitted, SUITES.map(|(name, _)| name));

@@ -14,8 +14,8 @@ use hushwire::internals::deployment::Deployment;
 use hushwire::internals::tunnel::DropReason;
 use tempfile::TempDir;
 
-use crate::guides::{ROOT, files_below};
-use crate::manual_pages::{CONFIGURATION, PROGRAM, section, settings, subsections};
+use super::blocks::{ROOT, files_below};
+use super::manual_pages::{CONFIGURATION, PROGRAM, section, settings, subsections};
 
 #[test]
 fn configuration_manual_lists_exactly_the_keys_of_the_loader() {

@@ -13,7 +13,7 @@ use std::process::Command;
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 use tempfile::TempDir;
 
-use crate::guides::{self, ROOT};
+use super::blocks::{self, ROOT};
 
 const PAGES: [&str; 6] = [
     "kubernetes/README",
@@ -102,7 +102,7 @@ fn keys_are_not_created_in_the_clone_of_another_site() {
         "block:kubernetes-sites-keys",
         "block:kubernetes-second-alertmanager",
     ]
-    .map(guides::block);
+    .map(blocks::block);
     let mut blocks = snippets();
     blocks.retain(|it| it.contains("hushwire init-site ") && !for_new_sites.contains(it));
     assert!(!blocks.is_empty());
@@ -135,7 +135,7 @@ fn stack_is_not_deployed_without_a_release() {
 
 #[test]
 fn pages_load_the_file_before_they_use_it() {
-    let load = guides::block("block:kubernetes-load-names");
+    let load = blocks::block("block:kubernetes-load-names");
     for name in PAGES {
         let page = page(name);
         let (before, _) = page.split_once("-n ${AM_NAMESPACE:?}").expect(name);
@@ -151,14 +151,14 @@ fn is_harmless(call: &str) -> bool {
 
 /// Returns the guide's `hushwire.env`, with other names than its examples.
 fn names(release: &str) -> String {
-    let file = guides::block("block:kubernetes-names");
+    let file = blocks::block("block:kubernetes-names");
     let lines = file.lines().zip(["own-namespace", release, "own-statefulset"]);
     lines.map(|(line, name)| format!("{}={name}\n", line.split_once('=').expect(line).0)).collect()
 }
 
 /// Returns the guide's `hushwire.env` for a site, with the namespace `SITE-namespace`.
 fn site_file(site: &str, context: &str) -> String {
-    let file = guides::block("block:kubernetes-site-names");
+    let file = blocks::block("block:kubernetes-site-names");
     file.replace("CONTEXT", context).replace("=alerting", &format!("={site}-namespace"))
 }
 
@@ -171,14 +171,14 @@ fn commands() -> Vec<String> {
     let mut commands = snippets();
     commands.retain(|it| ["kubectl ", "helm ", "$AM_"].iter().any(|word| it.contains(word)));
     // This one is a file to save.
-    commands.retain(|it| *it != guides::block("block:kubernetes-site-names"));
+    commands.retain(|it| *it != blocks::block("block:kubernetes-site-names"));
     assert!(!commands.is_empty());
     commands
 }
 
 /// Omits the commands that only write the release's name into a file.
 fn commands_for_the_cluster() -> Vec<String> {
-    let copies = ["block:kubernetes-copy", "block:kubernetes-gitops-copy"].map(guides::block);
+    let copies = ["block:kubernetes-copy", "block:kubernetes-gitops-copy"].map(blocks::block);
     commands().into_iter().filter(|command| !copies.contains(command)).collect()
 }
 
@@ -281,7 +281,7 @@ impl Terminal {
         for (number, text) in env_files.iter().enumerate() {
             fs::write(home.join(number.to_string()), text).unwrap();
             input += &format!("cp ~/{number} hushwire.env\n");
-            input += &guides::block("block:kubernetes-load-names");
+            input += &blocks::block("block:kubernetes-load-names");
         }
         fs::write(home.join("input"), format!("{input}{command}\n: >~/ended\n")).unwrap();
         fs::write(home.join("calls"), "").unwrap();
