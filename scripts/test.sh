@@ -51,9 +51,9 @@ readonly PARTS='
   oldest-rust         all      -                         type checks with the oldest Rust
   release             all      -                         builds all files of a release
   kubernetes          all      release                   scripts/kubernetes.sh
-  containers          all      more-programs,release     tests/containers
+  containers          all      more-programs,release     tests/machines/containers
   newer-alertmanager  all      programs                  scripts/unstable.sh --launcher
-  netns               all      programs,build,package    tests/netns, with the packaged binary
+  netns               all      programs,build,package    tests/machines/netns, with the packaged binary
   bench               all      package                   one short round of scripts/bench.sh
   mistakes            all      package                   four sequences of scripts/mistakes.sh
   ansible             all      package                   scripts/ansible.sh --short

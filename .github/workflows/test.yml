@@ -19,7 +19,7 @@ jobs:
         # The packages are built for both architectures.
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    # The tests, a release build, and the transfers of tests/netns.
+    # The tests, a release build, and the transfers of tests/machines/netns.
     timeout-minutes: 90
     # The script installs Debian's packages, and the tests create namespaces and TUN devices.
     container:

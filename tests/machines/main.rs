@@ -7,7 +7,8 @@
 //! `tests/`.
 //!
 //! Each folder is a subject, and its `mod.rs` lists its files. A file has either tests, and is
-//! private, or helpers.
+//! private, or helpers. The folders and files that are not modules below are test programs of their
+//! own, which Cargo.toml lists: they run with other threads, privileges or binaries.
 #![allow(clippy::disallowed_methods, reason = "a test reads the clock and the environment")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print measurements")]
 

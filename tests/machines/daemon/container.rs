@@ -1,7 +1,7 @@
 //! The interface in the network namespace of a container that the configuration names. The test
 //! answers in place of Docker.
 //!
-//! `tests/containers/` has the same with Docker and podman.
+//! `tests/machines/containers/` has the same with Docker and podman.
 
 use std::sync::atomic::Ordering;
 

@@ -25,7 +25,7 @@ mod page;
 mod pod;
 mod podman;
 #[expect(dead_code, reason = "other suites use the rest")]
-#[path = "../support/mod.rs"]
+#[path = "../../support/mod.rs"]
 mod support;
 
 use std::fs;

@@ -43,7 +43,7 @@ fn compose_file_leads_to_a_member_on_the_host_network() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    let file = include_str!("../../config/docker/compose.yml");
+    let file = include_str!("../../../config/docker/compose.yml");
     operator.write("compose.yml", file);
     member.sees_joining("docker compose up", || operator.type_in(&commands_in(file)));
     let container = operator.type_in("docker ps --quiet");

@@ -56,7 +56,7 @@ impl Root {
 
     fn install_launch_script(&self) {
         fs::create_dir_all(self.path("etc/systemd/hushwire")).unwrap();
-        let script = include_str!("../src/alertmanager/systemd/launch.sh");
+        let script = include_str!("../../src/alertmanager/systemd/launch.sh");
         self.program("../etc/systemd/hushwire/launch", script);
     }
 
@@ -142,7 +142,7 @@ fn attach_that_cannot_write_leaves_nothing_and_names_the_path() {
     }
 }
 
-const PRERM: &str = include_str!("../config/debian/prerm");
+const PRERM: &str = include_str!("../../config/debian/prerm");
 
 #[test]
 fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
@@ -158,7 +158,7 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
     show(&format!("--config {file}"));
     let upgrade = || {
         let _ = fs::remove_file(root.path("asked"));
-        let output = root.run(include_str!("../config/debian/postinst"), &["configure"]);
+        let output = root.run(include_str!("../../config/debian/postinst"), &["configure"]);
         assert!(output.status.success(), "{output:?}");
         let asked = fs::read_to_string(root.path("asked")).unwrap();
         (asked.contains("restart hushwire.service"), String::from_utf8(output.stderr).unwrap())
@@ -200,7 +200,7 @@ fn install_leaves_the_reload_of_firewalld_to_the_operator() {
     // Only the root's programs count as installed, whatever this machine has.
     let script = format!(
         "command() {{ test -e \"$ROOT/bin/$2\"; }}\n{}",
-        include_str!("../config/debian/postinst")
+        include_str!("../../config/debian/postinst")
     );
     let install = || {
         let output = root.run(&script, &["configure"]);
@@ -304,7 +304,10 @@ fn service_gets_copies_of_its_keys_only_from_a_systemd_that_makes_none() {
     fs::create_dir(root.path("run/hushwire")).unwrap();
     let drop_in =
         "LoadCredential=cluster.psk:/etc/other.psk\nLoadCredential=missing.psk:/etc/missing\n";
-    root.write("cat", &format!("{}{drop_in}", include_str!("../config/systemd/hushwire.service")));
+    root.write(
+        "cat",
+        &format!("{}{drop_in}", include_str!("../../config/systemd/hushwire.service")),
+    );
     root.write("etc/other.psk", "secret");
     let hook = |environment: &str, name: &str| {
         let script = format!("{environment} hushwire maintainer-script {name} hushwire.service");

@@ -8,7 +8,7 @@ use crate::support::seconds;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
 use crate::{Member, add_silence, assert_has_silence, assert_has_timers, wait_until_alone};
 
-const ISOLATED: &str = include_str!("../../config/pod/alertmanager-owns.yml");
+const ISOLATED: &str = include_str!("../../../config/pod/alertmanager-owns.yml");
 
 /// The command that starts a new project.
 const UP: &str = "docker compose up --detach";

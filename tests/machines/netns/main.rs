@@ -30,6 +30,6 @@ mod nat;
 mod quiet;
 mod sources;
 #[expect(dead_code, reason = "other suites use the rest")]
-#[path = "../support/mod.rs"]
+#[path = "../../support/mod.rs"]
 mod support;
 mod throughput;
