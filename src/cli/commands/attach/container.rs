@@ -35,7 +35,7 @@ use crate::health::strict::TURN_OFF;
 use crate::health::warning::rootless_advice;
 use crate::overlay;
 use crate::pages::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE};
-use crate::setup::container::{Attached, Detached, Host};
+use crate::setup::container::{Attached, Detached, Host, leaving};
 use crate::setup::port_holder::PortHolder;
 use crate::setup::uninstall::CONFIG_DIRECTORY;
 use crate::setup::unit::{Unit, sandbox};
@@ -245,9 +245,8 @@ fn config_path_for(target: &str) -> PathBuf {
         fs::read_dir(CONFIG_DIRECTORY).into_iter().flatten().flatten().map(|file| file.path());
     let mut configs =
         files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-    let followed_netns = |path: &Path| {
-        Netns::read_beside(path, socket).or_else(|| crate::setup::container::leaving(path, socket))
-    };
+    let followed_netns =
+        |path: &Path| Netns::read_beside(path, socket).or_else(|| leaving(path, socket));
     let found = configs.find(|path| wanted.is_some() && followed_netns(path) == wanted);
     found.unwrap_or_else(|| DEFAULT_CONFIG.into())
 }
