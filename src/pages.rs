@@ -1,6 +1,7 @@
 //! The paths of the pages that messages cite, on a machine with the package and in a clone.
 //!
-//! tests/repository/guides/citations.rs checks that each page is installed, and has the cited headings.
+//! tests/repository/guides/citations.rs checks that each page is installed, and has the cited
+//! headings.
 
 use std::fmt;
 

@@ -44,8 +44,8 @@ pub(crate) fn missing(operator_flags: &Flags) -> Vec<String> {
     unset.map(|(name, value)| flag(name, value)).collect()
 }
 
-/// Returns the interval of the full state exchange: a third of the peer timeout, so that an exchange
-/// repairs lost gossip before the next member notifies.
+/// Returns the interval of the full state exchange: a third of the peer timeout, so that an
+/// exchange repairs lost gossip before the next member notifies.
 pub(crate) fn push_pull_interval(operator_flags: &Flags) -> Duration {
     let peer_timeout = operator_flags.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT);
     (peer_timeout / 3).clamp(MIN_PUSH_PULL_INTERVAL, MAX_PUSH_PULL_INTERVAL)

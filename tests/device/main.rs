@@ -1,5 +1,5 @@
-//! The WireGuard device in memory, without sockets or a TUN. tests/simulation has what needs a virtual
-//! clock.
+//! The WireGuard device in memory, without sockets or a TUN. tests/simulation has what needs a
+//! virtual clock.
 
 mod allocations;
 mod buffers;

@@ -1,8 +1,9 @@
-//! Finds the guides, and their code blocks by name. tests/support/guides.sh does the same for scripts.
+//! Finds the guides, and their code blocks by name. tests/support/guides.sh does the same for
+//! scripts.
 //!
 //! A guide names a block with an HTML comment on the line above it, which holds "block:" and the
-//! name. Tests spell each name out in the same way, so that tests/repository/guides/readme.rs finds those that
-//! no guide has.
+//! name. Tests spell each name out in the same way, so that tests/repository/guides/readme.rs finds
+//! those that no guide has.
 
 use std::fs;
 use std::path::{Path, PathBuf};

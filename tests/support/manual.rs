@@ -19,8 +19,8 @@ pub(crate) fn subsections(text: &str) -> BTreeSet<&str> {
     text.lines().filter_map(|line| line.strip_prefix("### ")).collect()
 }
 
-/// Returns the section and key of each setting in hushwire.toml(5). tests/repository/guides/manual.rs checks
-/// that these are exactly those of the loader.
+/// Returns the section and key of each setting in hushwire.toml(5).
+/// tests/repository/guides/manual.rs checks that these are exactly those of the loader.
 pub(crate) fn settings() -> BTreeSet<(&'static str, &'static str)> {
     let settings = CONFIGURATION.split("\n### ").skip(1).flat_map(|text| {
         let (section, text) = text.split_once('\n').expect("a heading, then text");

@@ -16,8 +16,8 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The minimum number of round trips for a median.
 const MIN_SAMPLES: usize = 3;
 /// The lengths of the ICMP messages. The large one is Alertmanager's largest gossip datagram with
-/// its UDP header. The small one fits every MTU, but is large enough that a rate limit drops it too,
-/// and so does not look like an MTU black hole.
+/// its UDP header. The small one fits every MTU, but is large enough that a rate limit drops it
+/// too, and so does not look like an MTU black hole.
 const SMALL_LEN: usize = 512;
 const LARGE_LEN: usize = 8 + 1405;
 
