@@ -208,7 +208,7 @@ impl Worker {
                 paths,
                 endpoints,
             ),
-            monitor: Monitor::new(packets.clone(), outage_log),
+            monitor: Monitor::new(packets.clone(), outage_log, deployment),
             rounds: Rounds::default(),
             servers: Servers::new(parent.clone()),
             parent,

@@ -58,6 +58,8 @@ pub(super) struct Monitor {
     unknown_keys: BTreeSet<PublicKey>,
     /// The outage log; `None` if the parent has passed no file for it.
     outage_log: Option<OutageLog>,
+    /// False in a pod, whose settings may differ from another site's on purpose.
+    reports_settings: bool,
     queries: QueryRunner,
     /// The cached result of the last cluster query, because `status` and `doctor` often run one
     /// after the other.
@@ -86,8 +88,13 @@ impl Evidence {
 }
 
 impl Monitor {
-    pub(super) fn new(packets: Arc<Handle>, outage_log: Option<OutageLog>) -> Self {
+    pub(super) fn new(
+        packets: Arc<Handle>,
+        outage_log: Option<OutageLog>,
+        deployment: &Deployment,
+    ) -> Self {
         Self {
+            reports_settings: !matches!(deployment, Deployment::Pod(_)),
             queries: QueryRunner::new(packets.clone()),
             packets,
             health: BTreeMap::new(),
@@ -507,7 +514,7 @@ impl Monitor {
         let view = Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             configuration: state.configuration.hash,
-            settings: Some(config.settings_hash),
+            settings: self.reports_settings.then_some(config.settings_hash),
             attached: state.attached,
             gossip_port,
             peers: peers.collect(),
@@ -546,7 +553,7 @@ mod tests {
         let (notices, _) = tokio::sync::mpsc::unbounded_channel();
         let packets =
             crate::daemon::packets::start(Device::new(1, None), None, None, notices).unwrap();
-        let mut monitor = Monitor::new(Arc::new(packets), None);
+        let mut monitor = Monitor::new(Arc::new(packets), None, &Deployment::Host);
         let log = tempfile::NamedTempFile::new().unwrap();
         let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap()));
         tracing::subscriber::with_default(subscriber.finish(), || {
