@@ -36,7 +36,8 @@ pub(crate) struct Peers {
 impl Started {
     /// Returns the Alertmanager if its API answers. Opening the API is the last step of startup.
     pub(crate) fn observe(process: Process) -> Option<Self> {
-        let observed = Observed::in_netns_of(process).filter(Observed::has_started)?;
+        let observed =
+            process.in_its_netns(|| Observed::of_member(process)).filter(Observed::has_started)?;
         Some(Self { process, gossip: observed.gossip })
     }
 
