@@ -210,6 +210,8 @@ separate_containers() {
   type_in "$(guide_block block:docker-remove-old)"
   run_container "$options" "$(separate_container_flags)"
   type_on_each block:docker-detach
+  doctor_says 'next start: nothing is attached'
+  has_not_said 'runs alone' 'no Alertmanager was found'
   on_each counts_members 1
   on_each gets_silence of-machine1
 }

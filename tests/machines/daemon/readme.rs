@@ -132,6 +132,10 @@ fn error_says_how_to_make_a_key_readable() {
             "{error}"
         );
     }
+
+    // Root can read that key, but `check` knows that the worker cannot.
+    let said = terminal.type_in("./hushwire check --config hushwire.toml 2>&1");
+    assert!(said.contains("`up` cannot read") && !said.contains("toml: good"), "{said}");
 }
 
 #[test]
