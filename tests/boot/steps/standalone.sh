@@ -25,10 +25,11 @@ standalone_cluster() {
 
 standalone_live_cluster() {
   with_live_members start_plain_member
-  create_standalone_keys
+  create_standalone_keys 's/ --strict prometheus//'
   on_each open_terminal up "$(guide_block block:standalone-up)"
   on_each terminal_shows up 'overlay up'
   on_each restart_through_exec
+  strict_comes_on
   reset_capture
   on_each change_to_run
   stays_encrypted
@@ -39,8 +40,9 @@ prepare_standalone_machine() {
   succeeds ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
 }
 
+# create_standalone_keys [SED]
 create_standalone_keys() {
-  create_shared_file "$(guide_block block:standalone-init-first)" "$(guide_block block:run-init-other)"
+  create_shared_file "$(guide_block block:standalone-init-first | sed "${1-}")" "$(guide_block block:run-init-other)"
 }
 
 start_plain_member() {
