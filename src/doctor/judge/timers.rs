@@ -28,7 +28,13 @@ pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) 
         TimerSource::Launcher => repeated_defaults(flags, *state_size),
         TimerSource::NoLauncher if !has_own_timers(flags) => {
             let warning = Check::warning(Cause::LauncherTimersMissing, "");
-            vec![warning.with_host_fix(start_through_launcher(member))]
+            // An upgrade attaches a service without restarting it.
+            let restart = if member.is_in_container() {
+                ""
+            } else {
+                "; if it is attached already, restart it"
+            };
+            vec![warning.with_host_fix(format!("{}{restart}", start_through_launcher(member)))]
         }
         TimerSource::NoLauncher | TimerSource::OptedOut => {
             default_timers(flags, deployment, member).into_iter().collect()
@@ -198,7 +204,8 @@ mod tests {
     #[test]
     fn default_timers_get_a_warning_only_if_nobody_chose_them() {
         with_timers("", NoLauncher, 500)
-            .warns(Cause::LauncherTimersMissing, "`hushwire attach UNIT`");
+            .warns(Cause::LauncherTimersMissing, "`hushwire attach UNIT`")
+            .says("restart it");
         with_timers("--cluster.probe-interval=1s", NoLauncher, 500)
             .passes("default cluster timers");
         with_timers("--cluster.pushpull-interval=5s", NoLauncher, 500)
