@@ -156,10 +156,11 @@ blocked_overlay() {
   repairs_overlay 'ufw --force enable' 'ufw allow in on hush0'
 }
 
-# The package's zone would allow hush0, so the interface is in another one.
+# The package's zone would allow hush0, so the interface leaves it for another one.
 blocked_by_firewalld() {
   with_live_services 2 default_flags
   on_each succeeds sh -ec 'firewall-offline-cmd --add-port=9093-9094/tcp --add-port=9094/udp --add-port=51820/udp --add-port=51820/tcp
+    firewall-offline-cmd --zone=hushwire --remove-interface=hush0+
     firewall-offline-cmd --zone=drop --change-interface=hush0'
   repairs_overlay 'systemctl start firewalld' 'firewall-cmd'
 }
