@@ -17,6 +17,8 @@ host_firewalls() {
   succeeds sh -ec "$(guide_block block:firewalld-reload)"
   host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0+
   on systemctl stop firewalld
+  # doctor's command has made firewalld save a copy of the zone, which is the operator's.
+  succeeds rm /etc/firewalld/zones/hushwire.xml
   purge
 }
 
