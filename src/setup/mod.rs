@@ -1,5 +1,5 @@
-//! All that changes a host, and undoes that. It runs as root, from a command, a package script or
-//! a hook of hushwire's unit.
+//! Makes every change to a host, and its rollback. This code runs as root, from a command, a
+//! package script or a hook of hushwire's unit.
 //!
 //! - [`plan`]: decides how to restart a service
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
