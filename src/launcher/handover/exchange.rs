@@ -31,6 +31,9 @@ const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to ask for a pod that does not answer.
 const SIBLING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a pod that stops waits for a name to resolve. The sidecar's `preStop` takes as long.
+const NAME_TIMEOUT: Duration = Duration::from_secs(3);
+const NAME_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Copies the state of each plain pod to the member, until no such pod is left.
 ///
@@ -51,7 +54,7 @@ pub(crate) fn give(plan: &Plan, may_stop: impl FnOnce()) -> Result<(), String> {
     may_stop();
 
     parallel::map(&plan.siblings, |name| {
-        if let Ok(Some(sibling)) = Sibling::find(name, plan)
+        if let Some(sibling) = find_with_retry(name, plan)
             && !sibling.is_among(&own.members())
             && sibling.give(&state)
         {
@@ -59,6 +62,20 @@ pub(crate) fn give(plan: &Plan, may_stop: impl FnOnce()) -> Result<(), String> {
         }
     });
     Ok(())
+}
+
+/// Returns the pod if it may be plain. Without `publishNotReadyAddresses`, its name appears only
+/// once it is ready, which is just when Kubernetes stops this pod.
+fn find_with_retry(name: &str, plan: &Plan) -> Option<Sibling> {
+    let started = Instant::now();
+    loop {
+        match Sibling::find(name, plan) {
+            Err(error) if !is_permanent(&error) && started.elapsed() < NAME_TIMEOUT => {
+                sleep(NAME_INTERVAL);
+            }
+            result => return result.ok()?,
+        }
+    }
 }
 
 /// `own` waits for the member's API, and returns it if it is open.
