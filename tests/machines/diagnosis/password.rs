@@ -1,4 +1,4 @@
-//! The commands check a member whose API has a password, and send that password to nobody else.
+//! The commands log in to a protected API, and only the member gets the password.
 
 use std::fs;
 
