@@ -1,7 +1,7 @@
 //! Alerts that fire all the time, and a receiver that counts the notifications of each.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::thread::sleep;
@@ -86,24 +86,20 @@ impl Alerts {
     /// Receives the notifications of all Alertmanagers.
     fn count_notifications(&self, receiver: &TcpListener) {
         while !self.ended.load(Ordering::Relaxed) {
-            let Ok((stream, _)) = receiver.accept() else {
+            let Ok((mut stream, _)) = receiver.accept() else {
                 sleep(millis(5));
                 continue;
             };
             stream.set_nonblocking(false).expect("an option of sockets");
-            let mut reader = BufReader::new(stream);
-            let head = reader.by_ref().lines().map(|line| line.expect("a line of HTTP"));
-            let head: Vec<_> = head.take_while(|line| !line.is_empty()).collect();
-            let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "));
-            let mut body = vec![0; length.and_then(|text| text.parse().ok()).expect("a length")];
-            reader.read_exact(&mut body).expect("a body");
+            // An Alertmanager that a test stops can end in the middle of a request.
+            let Some(body) = read_body(&stream) else { continue };
             let body: Value = serde_json::from_slice(&body).expect("JSON");
             for alert in body["alerts"].as_array().expect("a list") {
                 let name = alert["labels"]["alertname"].as_str().expect("a name");
                 self.notified()[name.parse::<usize>().expect("a number")] += 1;
             }
             let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-            reader.get_mut().write_all(answer).expect("cannot answer");
+            let _ = stream.write_all(answer);
         }
     }
 
@@ -136,6 +132,17 @@ impl Alerts {
     fn notified(&self) -> MutexGuard<'_, Vec<u32>> {
         self.notified.lock().expect("no thread has panicked")
     }
+}
+
+/// Returns the body of an HTTP request, unless the client closes the connection before its end.
+fn read_body(stream: &TcpStream) -> Option<Vec<u8>> {
+    let mut reader = BufReader::new(stream);
+    let head = reader.by_ref().lines().map_while(Result::ok);
+    let head: Vec<_> = head.take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "))?;
+    let mut body = vec![0; length.parse().ok()?];
+    reader.read_exact(&mut body).ok()?;
+    Some(body)
 }
 
 /// Ends the threads of a test, also when it panics.
