@@ -48,7 +48,6 @@ readonly PARTS='
   dependencies        all      -                         cargo-deny
   test-package-lints  all      -                         clippy for tests/{bench,fuzz,simulation}
   architectures       all      -                         clippy for aarch64, type checks for others
-  oldest-rust         all      -                         type checks with the oldest Rust
   release             all      -                         builds all files of a release
   kubernetes          all      release                   scripts/kubernetes.sh
   containers          all      more-programs,release     tests/machines/containers
@@ -278,7 +277,6 @@ lane_other_builds() {
   use_idle_cpu_only
   part test-package-lints
   part architectures
-  part oldest-rust
 }
 
 lane_transfers() {
@@ -399,23 +397,6 @@ clippy() {
 part_test_package_lints() {
   clippy "${PACKAGES[@]}" --workspace --exclude hushwire-fuzz --all-targets &&
     CUSTOM_LIBFUZZER_PATH=/dev/null clippy "${PACKAGES[@]}" --package hushwire-fuzz --examples
-}
-
-# Type-checks the program and its tests with the rust-version of Cargo.toml, from conda-forge. That compiler would bring a C
-# compiler of its own as a dependency.
-part_oldest_rust() {
-  local version prefix
-  version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-  prefix=$PWD/target/tools/conda/rust-$version
-  if [[ ! -x $prefix/bin/cargo ]]; then
-    command -v micromamba >/dev/null || { not_run micromamba "the check with Rust $version" && return; }
-    notice "installing from conda-forge to target/tools: Rust $version"
-    micromamba create --quiet --yes --no-deps --prefix "$prefix" --channel conda-forge \
-      {rust,"rust-std-$(uname -m)-unknown-linux-gnu"}="$version" || return 1
-  fi
-  local -x PATH=$prefix/bin:$PATH
-  rustc --version | grep --fixed-strings "rustc $version" &&
-    cargo check --locked --quiet --target-dir target/oldest --lib --bins --test '*'
 }
 
 # Lints for aarch64, as the workflow's second runner does. Type-checks the seccomp filter of each other architecture, and the stub

@@ -24,7 +24,7 @@ jobs:
     # The script installs Debian's packages, and the tests create namespaces and TUN devices.
     container:
       # release.yml builds with this version. scripts/test.sh reads it too, because each new clippy has new findings.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -36,12 +36,8 @@ jobs:
         with:
           path: |
             /usr/local/cargo/registry
-            target/debug/.fingerprint
             target/debug/build
-            target/debug/deps
-            target/workspace/debug/.fingerprint
             target/workspace/debug/build
-            target/workspace/debug/deps
           key: cargo-${{ runner.arch }}-${{ hashFiles('.github/workflows/test.yml', 'Cargo.toml', 'Cargo.lock', 'tests/Cargo.*') }}
       - run: scripts/test.sh
         env:

@@ -33,7 +33,7 @@ jobs:
     # The tests boot machines, which need control groups, and start Docker and podman, whose layers cannot be on an overlayfs.
     container:
       # The same as in test.yml.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --cgroupns=host
       volumes: [/tmp, /var/lib/containers, /var/lib/docker]
     steps:

@@ -89,7 +89,7 @@ fn gossip_that_went_to_a_dead_endpoint_is_resent() {
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
     let first = seed("faults", fastrand::u64(..1 << 48));
-    for seed in first.. {
+    for seed in first..=u64::MAX {
         play(seed);
         if (seed + 1 - first).is_multiple_of(1000) {
             println!("{} seeds have passed", seed + 1 - first);

@@ -72,7 +72,7 @@ impl Sibling {
 
         // Another address may be of an overlay that we don't know, as during a renumbering.
         let is_plain = api.advertised().is_some_and(|advertised| advertised.ip() == gossip.ip());
-        let gossip = Some(gossip).filter(|_| !flags.is_some_and(|flags| flags.has_tls()));
+        let gossip = flags.is_none_or(|flags| !flags.has_tls()).then_some(gossip);
         Ok(Some(Self { gossip, label, api: is_plain.then_some(api) }))
     }
 

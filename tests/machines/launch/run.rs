@@ -380,7 +380,7 @@ fn doctor_checks_the_storage_with_the_access_that_alertmanager_has() {
         let storage = format!("--storage.path{flag}");
         let mut command =
             vec!["--user", user, "--", "prometheus-alertmanager", "--config.file=am.yml"];
-        command.extend(Some(storage.as_str()).filter(|_| !flag.is_empty()));
+        command.extend((!flag.is_empty()).then_some(storage.as_str()));
         let mut env = machine.command("env");
         let mut run =
             Process::start("run", env.arg("--chdir=/run/home").args(host.words("run", &command)));

@@ -18,7 +18,6 @@ const ALONE: &str = "HUSHWIRE_TEST_ALONE";
 /// In a new process, because child processes of other tests have copies of all open descriptors
 /// until they execute their program, so that a closed TUN or port would still be in use.
 #[expect(clippy::disallowed_methods, reason = "tells the new process to run the test")]
-#[expect(clippy::print_stdout, clippy::print_stderr, reason = "prints the output of the test")]
 pub(crate) fn in_namespace(test: impl FnOnce() + Send) {
     if env::var_os(ALONE).is_some() {
         return in_new_namespace(test);
