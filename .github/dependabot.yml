@@ -13,6 +13,8 @@ updates:
       # We pass its key types to boringtun, so both must use the same major version.
       - dependency-name: x25519-dalek
         update-types: ["version-update:semver-major"]
+      # The simulation advances boringtun's clock through it.
+      - dependency-name: mock_instant
     groups:
       # The tunnel relies on details of boringtun, so its updates need a review of their own.
       boringtun:
