@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the checks, in parts. By default: format, lints, and the tests that need no container engine and no booted system.
 #
-# The script installs missing Debian packages, as root or with sudo; programs from crates.io go to target/tools. Tests that
+# The script installs missing Debian packages, as root or with sudo; other programs go to target/tools. Tests that
 # need namespaces run in a new network and mount namespace, and without root also in a new user namespace.
 set -euo pipefail
 # shellcheck source=scripts/lib/owner.sh
@@ -119,7 +119,7 @@ readonly PROGRAMS='ip:iproute2 mount:mount unshare:util-linux nsenter:util-linux
   ping:iputils-ping wg:wireguard-tools wireguard-go:wireguard-go cc:build-essential
   prometheus:prometheus prometheus-alertmanager:prometheus-alertmanager iperf3:iperf3 nft:nftables ss:iproute2
   ethtool:ethtool tcpdump:tcpdump systemd-analyze:systemd man:man-db mandoc:mandoc iptables:iptables
-  node:nodejs npm:npm haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl git:git
+  haproxy:haproxy socat:socat faketime:faketime jq:jq curl:curl git:git
   ufw:ufw firewalld:firewalld dbus-daemon:dbus openssl:openssl shellcheck:shellcheck strace:strace python3:python3
   mkfs.ext4:e2fsprogs'
 # For --gate. Its scripts would install them too, but while tests run.
@@ -600,7 +600,13 @@ part_manifests() {
   install_manifest_types && npm --prefix tests/kubernetes test --silent
 }
 
+# Debian's Node.js is too old. If PATH has no recent one, this installs it from conda-forge.
 install_manifest_types() {
+  local version
+  version=$(sed -n 's/.*"node": ">=\([0-9]*\)".*/\1/p' tests/kubernetes/package.json)
+  PATH=$PWD/target/tools/conda/node/bin:$PATH
+  node --eval "process.exit(parseInt(process.versions.node) < $version ? 1 : 0)" 2>/dev/null ||
+    conda_install node "nodejs>=$version" || { echo "the first node in PATH must be version $version or later" && return 1; }
   [[ -d tests/kubernetes/node_modules ]] || notice 'installing from npm to tests/kubernetes: the types of the manifests'
   npm --prefix tests/kubernetes install --silent --ignore-scripts --no-package-lock --no-audit
 }

@@ -31,6 +31,9 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-node@v5
+        with:
+          node-version-file: tests/kubernetes/package.json
       # Pull requests start with the compiled dependencies of main. This file names the compiler.
       - uses: actions/cache@v5
         with:
