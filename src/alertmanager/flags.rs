@@ -315,7 +315,7 @@ fn expand(argument: &OsStr, directory: &Path, files_left: &mut usize) -> Vec<OsS
 
     *files_left -= 1;
     text.split(|byte| *byte == b'\n')
-        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+        .map(|line| line.trim_suffix(b"\r"))
         .filter(|line| !line.starts_with(b"#") && !line.trim_ascii().is_empty())
         .flat_map(|line| expand(OsStr::from_bytes(line), directory, files_left))
         .collect()

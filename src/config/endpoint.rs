@@ -126,7 +126,7 @@ fn parse(text: &str) -> Option<(Host, u16)> {
 
 /// Returns true for a valid DNS name. Underscores are allowed, because container names have them.
 fn is_host_name(text: &str) -> bool {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     let are_labels_valid =
         name.split('.').all(|label| !label.is_empty() && is_alphanumeric_or(label, "-_"));
 

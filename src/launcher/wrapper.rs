@@ -439,8 +439,8 @@ fn refuses_flags(words: &[OsString]) -> bool {
     }
 
     let has_shell = words.iter().map(Path::new).any(is_interpreter);
-    let has_shell_line = last_command.windows(2).any(|pair| {
-        (pair[0] == "-c" || pair[0] == "--command") && pair[1].to_string_lossy().contains(' ')
+    let has_shell_line = last_command.array_windows().any(|[option, line]| {
+        (option == "-c" || option == "--command") && line.to_string_lossy().contains(' ')
     });
     has_shell_line && !has_shell
 }

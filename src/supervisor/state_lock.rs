@@ -3,12 +3,9 @@
 //! `docker compose run` starts a second container with the volumes of the live one. Its tunnel
 //! would have the same key, and take the sessions with all peers away from the live member.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use crate::launcher::log::warn;
 use crate::sys::file::create_readable_directory;
@@ -46,9 +43,9 @@ impl StateLock {
     /// this process exits.
     pub(super) fn is_held_elsewhere(&mut self) -> bool {
         let Some(file) = &self.file else { return false };
-        // Only `EAGAIN` counts as held. Other errors, as on a file system without locks, must not
-        // keep the tunnel down.
-        let is_held = flock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN);
+        // Only `WouldBlock` counts as held. Other errors, as on a file system without locks, must
+        // not keep the tunnel down.
+        let is_held = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
         if is_held && !self.has_warned {
             self.has_warned = true;
             warn(

@@ -74,7 +74,7 @@ fn getent(database: &str, key: &str, timeout: &str) -> Option<String> {
 
 /// Returns the text of `/etc/passwd` or `/etc/group`, which an image may lack.
 pub(super) fn read(path: &str) -> String {
-    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy_owned(fs::read(path).unwrap_or_default())
 }
 
 fn accounts(passwd: &str) -> impl Iterator<Item = Account> {

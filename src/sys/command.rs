@@ -49,7 +49,7 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> io::Result<String> {
     };
     let output = output(program, arguments).map_err(|error| failed(&error))?;
     match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        true => Ok(String::from_utf8_lossy_owned(output.stdout)),
         false => Err(failed(&String::from_utf8_lossy(&output.stderr).trim())),
     }
 }

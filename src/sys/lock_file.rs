@@ -5,8 +5,6 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, flock};
-
 /// An exclusive lock on a file that only its owner can open. Dropping the lock deletes the file.
 pub(crate) struct LockFile {
     path: &'static Path,
@@ -18,9 +16,9 @@ impl LockFile {
     pub(crate) fn acquire(path: &'static Path, announce: impl Fn()) -> io::Result<Self> {
         loop {
             let file = File::options().append(true).create(true).mode(0o600).open(path)?;
-            if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+            if file.try_lock().is_err() {
                 announce();
-                flock(&file, FlockOperation::LockExclusive)?;
+                file.lock()?;
             }
 
             // The previous holder may have deleted the file while we waited. A lock on a deleted

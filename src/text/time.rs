@@ -303,7 +303,7 @@ fn strip_key(word: &str) -> &str {
 /// Parses a Unix time in seconds, or in milliseconds as in Grafana's URLs, or in smaller units.
 fn parse_unix(words: &[&str]) -> Option<TimeArg> {
     let [word] = words else { return None };
-    let whole = strip_fraction(word.strip_prefix('@').unwrap_or(word))?;
+    let whole = strip_fraction(word.trim_prefix('@'))?;
     let seconds = match whole.len() {
         9..=12 => whole,
         13 | 16 | 19 if whole.bytes().all(|byte| byte.is_ascii_digit()) => whole.get(..10)?,

@@ -297,7 +297,7 @@ impl Process {
 
     fn words(&self, file: &str) -> Vec<OsString> {
         let bytes = fs::read(self.path(file)).unwrap_or_default();
-        let words = bytes.strip_suffix(b"\0").unwrap_or(&bytes).split(|byte| *byte == 0);
+        let words = bytes.trim_suffix(b"\0").split(|byte| *byte == 0);
         words.map(|word| OsStr::from_bytes(word).to_owned()).collect()
     }
 }

@@ -220,5 +220,5 @@ pub(super) fn find_alertmanager<'a>(command: impl Iterator<Item = &'a str>) -> O
     shell.process_group(0);
     let output =
         shell.args(["-c", LAUNCH_SCRIPT, "launch", "--find"]).args(command).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    output.status.success().then(|| String::from_utf8_lossy_owned(output.stdout))
 }

@@ -179,7 +179,7 @@ fn keeps_refusing(status: &Status) -> bool {
 /// Returns a tool's output, which is empty if the tool is missing or we lack the privileges.
 pub(super) fn output(tool: &str, arguments: &[&str]) -> String {
     let output = command::output(tool, arguments);
-    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
+    output.map(|output| String::from_utf8_lossy_owned(output.stdout)).unwrap_or_default()
 }
 
 #[cfg(test)]

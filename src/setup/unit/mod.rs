@@ -74,7 +74,7 @@ impl Unit {
 
     /// Returns the unit with a name, which may end in `.service`.
     fn load(name: &str) -> Option<Self> {
-        let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
+        let name = name.trim_suffix(".service").to_owned();
         let text = command::output("systemctl", &["cat", &name]).ok()?.stdout;
         let instance = name.split('@').next_back()?;
         let text = without_general_reset(&String::from_utf8_lossy(&text));

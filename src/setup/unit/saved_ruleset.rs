@@ -55,7 +55,7 @@ fn files_of_service() -> Vec<PathBuf> {
 fn lines(path: &Path) -> impl Iterator<Item = String> + use<> {
     let file = path.is_file().then(|| File::open(path).ok()).flatten();
     let lines = file.into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
-    lines.map_while(Result::ok).map(|line| String::from_utf8_lossy(&line).into_owned())
+    lines.map_while(Result::ok).map(String::from_utf8_lossy_owned)
 }
 
 /// Returns the files that an `include` line loads. nft looks for a relative path in /etc.

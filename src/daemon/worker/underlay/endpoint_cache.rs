@@ -63,7 +63,7 @@ pub(crate) fn read_memfd(file: &File) -> io::Result<String> {
     let length = file.metadata()?.len().try_into().map_err(io::Error::other)?;
     let mut bytes = vec![0; length];
     file.read_exact_at(&mut bytes, 0)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }
 
 #[cfg(test)]
