@@ -402,16 +402,11 @@ part_test_package_lints() {
 # Lints for aarch64, as the workflow's second runner does. Type-checks the seccomp filter of each other architecture, and the stub
 # for the rest. In the cached target/workspace, Cargo could mistake another checkout's result for ours.
 part_architectures() {
-  local linted=aarch64-unknown-linux-gnu offered target
+  local linted=aarch64-unknown-linux-gnu checked=({riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
   # ring's C code need not be compiled.
   local -x TARGET_CC=true TARGET_AR=true CARGO_TARGET_DIR=target/architectures
-  rust_component clippy && rust_targets "$linted" && lint_crate --target "$linted" && offered=$(rustup target list --quiet) ||
-    return 1
-  for target in {riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf; do
-    # A mirror of rustup's server may have only the common targets.
-    grep --quiet --line-regexp "$target" <<<"$offered" || { not_run 'a target that rustup lacks' "$target" && continue; }
-    rust_targets "$target" && cargo check --locked --quiet --target "$target" || return 1
-  done
+  rust_component clippy && rust_targets "$linted" "${checked[@]}" && lint_crate --target "$linted" &&
+    cargo check --locked --quiet "${checked[@]/#/--target=}"
 }
 
 # Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.
