@@ -405,8 +405,17 @@ part_architectures() {
   local linted=aarch64-unknown-linux-gnu checked=({riscv64gc,s390x}-unknown-linux-gnu armv7-unknown-linux-gnueabihf)
   # ring's C code need not be compiled.
   local -x TARGET_CC=true TARGET_AR=true CARGO_TARGET_DIR=target/architectures
-  rust_component clippy && rust_targets "$linted" "${checked[@]}" && lint_crate --target "$linted" &&
-    cargo check --locked --quiet "${checked[@]/#/--target=}"
+  rust_component clippy && rust_targets "$linted" && lint_crate --target "$linted" && rust_source || return 1
+  # A mirror of rustup's server may lack these targets, so Cargo checks their standard library from its source.
+  RUSTC_BOOTSTRAP=1 cargo check --locked --quiet -Zbuild-std=std,panic_abort "${checked[@]/#/--target=}"
+}
+
+# Installs the source of the standard library, if it is missing.
+rust_source() {
+  [[ ! -d $(rustc --print sysroot)/lib/rustlib/src/rust/library ]] || return 0
+  need_rustup 'the component rust-src'
+  notice 'installing with rustup: rust-src'
+  flock scripts/lib/common.sh rustup --quiet component add rust-src
 }
 
 # Checks and tests the benchmark of notifications and the generator of operators' mistakes, and checks Ansible's module.
