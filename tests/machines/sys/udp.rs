@@ -276,3 +276,43 @@ fn bind_error_names_the_fix() {
         assert!(error.contains("a fwmark needs CAP_NET_ADMIN"), "{error}");
     });
 }
+
+#[test]
+fn datagrams_pass_although_dockers_dns_server_has_the_port() {
+    in_namespace(|| {
+        underlay();
+        let _dns_server = peer("127.0.0.11:51820");
+        let error = Udp::bind(51820, 0).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "there is no default route yet");
+        ip("route add default dev under40 src 192.0.2.2");
+        let udp = Udp::bind(51820, 0).unwrap();
+
+        let peer = peer("192.0.2.1:0");
+        peer.send_to(b"request", "192.0.2.2:51820").unwrap();
+        let (from, request) = receive(&udp, Family::V4);
+        assert_eq!(request, b"request");
+        assert_eq!(send(&udp, &from, b"response").unwrap(), Sent::AsAsked);
+        let (_, source) = peer.recv_from(&mut [0; 8]).unwrap();
+        assert_eq!(source.to_string(), "192.0.2.2:51820");
+    });
+}
+
+#[test]
+fn only_dockers_dns_server_may_share_the_port() {
+    in_namespace(|| {
+        underlay();
+        ip("route add default dev under40 src 192.0.2.2");
+        for owners in [
+            &["0.0.0.0"][..],
+            &["127.0.0.1"],
+            &["192.0.2.1"],
+            &["127.0.0.11", "127.0.0.1"],
+            &["127.0.0.11", "[::1]"],
+            &["127.0.0.11", "192.0.2.2"],
+        ] {
+            let _owners: Vec<_> = owners.iter().map(|ip| peer(&format!("{ip}:51820"))).collect();
+            let error = Udp::bind(51820, 0).map(drop).map_err(|error| error.kind());
+            assert_eq!(error, Err(io::ErrorKind::AddrInUse), "{owners:?}");
+        }
+    });
+}
