@@ -79,8 +79,22 @@ explain() {
     on journalctl --no-pager --lines 60
     on hushwire status
     on ip -brief address
+    container_logs | tee "$work/containers.log"
+    # Add the containers' errors to the reason, because the summary shows nothing else.
+    grep --after-context=1 --no-group-separator --extended-regexp ' ERROR |tunnel has exited' "$work/containers.log" | tail -n 4 |
+      sed "s/^/a container on machine$machine: /" >>"$reason"
   done
   exit 1
+}
+
+# Docker does not write its containers' logs to the journal.
+container_logs() {
+  local container
+  on systemctl is-active --quiet docker || return 0
+  for container in $(on timeout 10 docker ps --all --format '{{.Names}}'); do
+    echo "-- container $container"
+    on timeout 10 docker logs --tail 60 "$container" 2>&1
+  done
 }
 
 # until_true SECONDS COMMAND...
