@@ -2,7 +2,8 @@
 //!
 //! On a user-defined network, as with Compose, the server binds a random ephemeral port for UDP and
 //! one for TCP, before the entrypoint runs and until the container stops. 51820 is an ephemeral
-//! port. Such a port can still be bound on a single address, but not on all addresses.
+//! port. Binding the wildcard address then fails, so hushwire binds the container's IPv4 address.
+//! Published ports still work. Peers on the container's other networks need a container restart.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
