@@ -1,7 +1,7 @@
 alertmanager:
   vars:
     # scripts/package.sh builds it. Omit this line if your package repository has hushwire.
-    hushwire_package: hushwire_0.22.0-1_amd64.deb
+    hushwire_package: hushwire_0.23.0-1_amd64.deb
     hushwire_network: 10.99.0.0/24
     hushwire_tcp_fallback: true
     hushwire_container: alertmanager

@@ -22,7 +22,7 @@ podAnnotations:
   cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
 extraInitContainers:
   - name: hushwire-launcher
-    image: &image "" # such as registry.example.org/hushwire:0.22.0
+    image: &image "" # such as registry.example.org/hushwire:0.23.0
     args: [install-launcher, /opt/hushwire]
     resources: &resources
       requests: {cpu: 10m, memory: 16Mi}

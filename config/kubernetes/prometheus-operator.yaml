@@ -26,7 +26,7 @@ spec:
   initContainers:
     - name: hushwire-launcher
       # The API server refuses this list, but would accept an empty string.
-      image: &image [] # such as registry.example.org/hushwire:0.22.0
+      image: &image [] # such as registry.example.org/hushwire:0.23.0
       args: [install-launcher, /opt/hushwire]
       resources: &resources
         requests: {cpu: 10m, memory: 16Mi}

@@ -116,11 +116,6 @@ impl Document {
         self.recovered_table().contains_key(name)
     }
 
-    /// Returns false if the file has a zero byte, and so is in no encoding that hushwire reads.
-    pub(crate) fn is_text(&self) -> bool {
-        !self.toml.contains('\0')
-    }
-
     /// Returns the strings outside comments, even if the file is not TOML.
     pub(super) fn strings(&self) -> Vec<String> {
         strings(&self.toml)

@@ -14,7 +14,7 @@ use crate::completions::updates_wanted;
 use crate::synopses;
 
 /// The date in the footer of both pages. Set it for each release.
-const DATE: &str = "2027-01-05";
+const DATE: &str = "2027-01-08";
 
 /// The name, section and volume title of each page.
 const PAGES: [(&str, u8, &str); 2] =

@@ -480,9 +480,7 @@ def upgrade(host: Host, hosts: list[Host]) -> list[Line]:
 
 
 def downgrade(host: Host, _: list[Host]) -> list[Line]:
-    # The last release has no latch.
-    install_previous = host.begin("dpkg --install /srv/previous.deb", State.NO_STRICT)
-    return install_previous + [PAUSE] + host.do(INSTALL) + await_strict(host)
+    return host.do("dpkg --install /srv/previous.deb") + [PAUSE] + host.do(INSTALL)
 
 
 def uninstall(host: Host, _: list[Host]) -> list[Line]:

@@ -120,7 +120,7 @@ spec:
                 topologyKey: kubernetes.io/hostname
       initContainers:
         - name: hushwire-launcher
-          image: &image "" # such as registry.example.org/hushwire:0.22.0
+          image: &image "" # such as registry.example.org/hushwire:0.23.0
           args: [install-launcher, /opt/hushwire]
           resources: &resources
             requests: {cpu: 10m, memory: 16Mi}
