@@ -17,7 +17,7 @@ use super::config_source::ConfigSource;
 use super::conflicts::{Conflicts, RouteConflicts, describe_misrouted};
 use super::declared::usable_routes;
 use super::exposure::{Exposure, NamespaceSockets};
-use super::latch::LatchWatch;
+use super::latch::{LatchWatch, Observation};
 use super::loaded_config::LoadedConfig;
 use super::managed_overlay::{Declaration, ManagedOverlay, Pass};
 use super::scan_schedule::ScanSchedule;
@@ -336,7 +336,7 @@ impl Active {
     /// about an Alertmanager outside the overlay has changed.
     fn update_exposure(&mut self, observed: &NamespaceSockets) {
         let sockets = observed.in_interface_netns();
-        let seen = self.latch_watch.observe(self.config(), sockets, self.overlay.reconciler());
+        let seen = Observation::of(self.config(), sockets, self.overlay.reconciler());
         if self.latch_watch.update(seen, self.config().latch, Instant::now()) {
             info!(
                 "strict is off: Alertmanager has another user, or shares it with a second cluster"

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::alertmanager::observe::sockets::{Socket, Sockets};
+use crate::alertmanager::observe::sockets::Sockets;
 use crate::alertmanager::strict::{Confinement, outside_overlays};
 use crate::config::model::Config;
 use crate::config::strict::Latch;
@@ -17,8 +17,6 @@ use crate::overlay::{Reconciler, StrictRules};
 
 /// How long gossip outside the tunnel stays the reported reason, after its last packet.
 const REASON_TTL: Duration = Duration::from_secs(20);
-/// A server below this port, such as DNS or rpcbind, has both TCP and UDP without being a cluster.
-const FIRST_USER_PORT: u16 = 1024;
 
 /// The member that listens on this machine's overlay address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,48 +47,32 @@ pub(super) struct LatchWatch {
     quiet_since: Option<Instant>,
 }
 
-impl LatchWatch {
+impl Observation {
     /// Looks at the interface's namespace, which has these sockets.
-    pub(super) fn observe(
-        &self,
-        config: &Config,
-        sockets: &Sockets,
-        reconciler: &Reconciler,
-    ) -> Observation {
+    pub(super) fn of(config: &Config, sockets: &Sockets, reconciler: &Reconciler) -> Self {
         let listener = sockets.tcp.iter().find(|tcp| Some(tcp.address) == config.own_gossip());
         let Some(listener) = listener.filter(|_| !config.is_strict_set) else {
-            return Observation { member: None, sent_outside: None, has_second_cluster: false };
+            return Self { member: None, sent_outside: None, has_second_cluster: false };
         };
         // The configuration does not tell, because a container may have the host's network.
         let latch =
             Latch { uid: listener.uid, in_other_netns: reconciler.is_interface_elsewhere() };
-        let sent_outside = reconciler.sent_outside().ok();
 
-        // A cluster on another port matters only if it dials the gossip port. Listing all ports is
-        // slow, so do that only while such packets appear.
-        let has_sent = self.sent_outside.zip(sent_outside).is_some_and(|(last, now)| last < now);
-        let has_sent_lately =
-            self.last_outside.is_some_and(|last| last.elapsed() < Latch::QUIET_TIME);
-        let is_suspect = has_sent || (self.has_second_cluster && has_sent_lately);
-        let all =
-            is_suspect.then(|| reconciler.in_interface_namespace(Sockets::list_all)).flatten();
-        let may_be_cluster = |socket: &Socket| {
-            let port = socket.address.port();
-            socket.uid == latch.uid
-                && port >= FIRST_USER_PORT
-                && port != config.interface.listen_port
-        };
-        let others = outside_overlays(all.as_ref().unwrap_or(sockets), config);
+        // Only the gossip port counts. A server on another port may be anything, and a peer that
+        // restarts without the launcher causes the same blocked packets as a second cluster.
+        let others = outside_overlays(sockets, config);
 
-        Observation {
+        Self {
             member: Some(Member { latch, cookie: listener.cookie }),
-            sent_outside,
-            has_second_cluster: others.iter().any(may_be_cluster),
+            sent_outside: reconciler.sent_outside().ok(),
+            has_second_cluster: others.iter().any(|socket| socket.uid == latch.uid),
         }
     }
+}
 
+impl LatchWatch {
     /// Records an observation. Returns true if a closed latch must open, because it is for another
-    /// user, or would block a second cluster.
+    /// user, or would block a second cluster on the gossip port.
     pub(super) fn update(&mut self, seen: Observation, latch: Option<Latch>, now: Instant) -> bool {
         let is_same_member = self.member == seen.member;
         if is_same_member && self.sent_outside.is_some() && seen.sent_outside > self.sent_outside {

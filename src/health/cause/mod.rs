@@ -486,6 +486,12 @@ causes! {
         message: "it runs as {detail}, which strict does not name",
         fix: "add that user to strict in [filter] in your copy of the file, and roll that out",
     }
+    BlockedNeighbour = "blocked_neighbour", Identified, "Member outside the overlay" {
+        message: "in the last minute, strict has blocked gossip to port {detail} outside the tunnel. It may be that \
+            of a second cluster with Alertmanager's user: {peer}",
+        fix: "give that cluster its own user, or move it out of Alertmanager's container. Or set \
+            `strict = false` below [filter] in your copy of the file, and roll that out",
+    }
     ProbeTimeout = "probe_timeout", Identified, "Long distance" {
         message: "a round trip to {peer} takes {detail}",
         fix: "start all Alertmanagers with a longer --cluster.probe-timeout",

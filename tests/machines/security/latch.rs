@@ -163,20 +163,31 @@ fn member_with_another_uid_opens_the_latch() {
     wait_until_open(&tunnel);
 }
 
+/// A peer without the launcher makes the member send gossip outside, as `is_blocked` does here.
 #[test]
-fn member_outside_leaves_the_latch_closed_beside_a_name_server_of_the_same_uid() {
+fn blocked_gossip_leaves_the_latch_closed_beside_another_server_of_the_same_uid() {
     let lab = Lab::new(1);
     let tunnel = latched(&lab, &identities(2), 0);
     let _member = member(&tunnel);
-    let _server = (lab.machine(1).udp("0.0.0.0:53"), lab.machine(1).listen("0.0.0.0:53"));
+    let _server = (lab.machine(1).udp("0.0.0.0:9125"), lab.machine(1).listen("0.0.0.0:9125"));
     for _ in 0..20 {
         assert!(is_blocked(&tunnel));
         sleep(seconds(1));
     }
+    assert!(has_latch(&tunnel));
+}
 
-    // This one has the sockets of a cluster.
-    let _cluster = (lab.machine(1).udp("0.0.0.0:9095"), lab.machine(1).listen("0.0.0.0:9095"));
-    wait_for("the latch to open", seconds(60), || (!is_blocked(&tunnel)).then_some(()));
+#[test]
+fn doctor_names_a_later_cluster_of_the_same_uid_that_dials_the_gossip_port() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("second"));
+    let tunnel = latched(&lab, &identities(1), 0);
+    let _member = member(&tunnel);
+    let _its_peer = Alertmanager::start(lab.machine(2), &plaintext(2, 2, 9094, &[]));
+    let _second = second_alertmanager(&lab, &scratch, 9095, 9094);
+    let warning =
+        "a second cluster with Alertmanager's user: prometheus-alertmanager on 192.0.2.1:9095";
+    wait_for(warning, seconds(60), || tunnel.said("doctor").contains(warning).then_some(()));
+    assert!(has_latch(&tunnel));
 }
 
 #[test]
@@ -184,7 +195,7 @@ fn second_cluster_of_the_same_uid_opens_the_latch() {
     let (lab, scratch) = (Lab::new(2), Scratch::new("second"));
     let tunnel = latched(&lab, &identities(2), 0);
     let _member = member(&tunnel);
-    let _second = second_alertmanager(&lab, &scratch, 9094);
+    let _second = second_alertmanager(&lab, &scratch, 9094, 9094);
     wait_until_open(&tunnel);
     assert_second_cluster_works(&lab, 9094);
     wait_for_reason(&tunnel, "off: it would block a second cluster");
