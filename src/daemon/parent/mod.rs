@@ -61,9 +61,7 @@ use rustix::thread::CapabilitySet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{debug, error, info, warn};
 
-use crate::alertmanager::membership::Membership;
 use crate::config::model::Config;
-use crate::config::strict::Latch;
 use crate::config::{self, Mtu};
 use crate::daemon::channel::{FromWorker, ToWorker};
 use crate::daemon::error::Error;
@@ -88,6 +86,7 @@ use loaded_config::LoadedConfig;
 use managed_overlay::{Declaration, ManagedOverlay};
 use sockets::Sockets;
 use startup::{Attempt, Startup};
+use state_dir::membership_file::MembershipFile;
 use state_dir::outage_file::OutageFile;
 
 /// Interval between checks of the overlay and the workers, unless the parent is idle.
@@ -166,6 +165,7 @@ struct Parent {
     source: ConfigSource,
     blocked_prefixes: BlockedPrefixes,
     outage_log: OutageFile,
+    membership: MembershipFile,
     service: Service,
     /// The TUN that the service manager has stored, until the first worker serves.
     stored_tun: Option<Tun>,
@@ -181,10 +181,6 @@ struct Parent {
     next_check: Instant,
     next_repair: Instant,
     last_reconcile: Instant,
-    /// True if the membership file has been written or verified since the last reconciliation.
-    is_membership_published: bool,
-    /// True if that file had a latch when it was last written.
-    is_latch_stored: bool,
     status: ParentStatus,
 }
 
@@ -201,6 +197,7 @@ impl Parent {
             startup: Startup::new(options.config.clone(), options.log_level, &mut service)?,
             blocked_prefixes: BlockedPrefixes::new(&last_known_good),
             outage_log: OutageFile::beside(&last_known_good),
+            membership: MembershipFile::beside(&last_known_good),
             source: ConfigSource::new(options.config, last_known_good, options.watch),
             // The interface may have been deleted since. The reconciler then creates another one.
             stored_tun: service.take_stored("tun").and_then(|tun| Tun::from_fd(tun).ok()),
@@ -214,8 +211,6 @@ impl Parent {
             next_check: Instant::now(),
             next_repair: Instant::now() + REPAIR_INTERVAL,
             last_reconcile: Instant::now(),
-            is_membership_published: false,
-            is_latch_stored: false,
             status: ParentStatus { pid: std::process::id(), ..ParentStatus::default() },
         })
     }
@@ -500,7 +495,7 @@ impl Parent {
         block: Option<usize>,
     ) -> Result<(), Error> {
         let mut config = loaded.for_block(block);
-        config.set_latch(self.latch());
+        config.set_latch(self.membership.latch(self.active.as_ref().map(Active::config)));
         let needed = netns_capabilities(&config, &sandbox::capabilities())?;
         for warning in &config.warnings {
             warn!("{warning}");
@@ -517,9 +512,7 @@ impl Parent {
         if is_first {
             self.remove_old_firewalls();
         }
-        if let Err(error) = self.publish_membership() {
-            info!(%error, "cannot write to the state directory: `hushwire exec` needs the configuration file");
-        }
+        self.publish_membership();
 
         let mut is_reload_pending = false;
         if let Some(previous) = replaced.worker {
@@ -631,37 +624,10 @@ impl Parent {
         }
     }
 
-    fn membership_path(&self) -> PathBuf {
-        Membership::path_beside(self.source.last_known_good().path())
-    }
-
-    /// Returns the latch in force, or before the first start the stored one.
-    fn latch(&self) -> Option<Latch> {
-        let stored = || Membership::read(&self.membership_path()).map(|stored| stored.latch);
-        match &self.active {
-            None => stored().ok().flatten(),
-            // A command opens the latch by deleting it from the file. A lost file opens nothing.
-            Some(_) if self.is_latch_stored && matches!(stored(), Ok(None)) => None,
-            Some(active) => active.config().latch,
+    fn publish_membership(&mut self) {
+        if let Some(active) = &self.active {
+            self.membership.publish(active.config());
         }
-    }
-
-    /// Writes the membership file, which tells `hushwire exec` which member this machine is.
-    fn publish_membership(&mut self) -> std::io::Result<()> {
-        let membership = self.active.as_ref().and_then(|active| Membership::of(active.config()));
-        let path = self.membership_path();
-        let published = membership.as_ref().map_or(Ok(()), |membership| membership.publish(&path));
-        self.is_membership_published = published.is_ok();
-        self.is_latch_stored =
-            published.is_ok() && membership.is_some_and(|stored| stored.latch.is_some());
-
-        if published.is_err() {
-            // Remove the outdated file, which would mislead the launcher. Without the file, the
-            // launcher reads the configuration. Ignore a failed removal: it has the same cause as
-            // the failed write, whose error we return.
-            let _ = std::fs::remove_file(&path);
-        }
-        published
     }
 
     /// Reconciles the overlay. If the overlay is down, returns the error, which is already logged.
@@ -674,7 +640,7 @@ impl Parent {
 
         self.status.corrections += pass.corrections;
         self.last_reconcile = Instant::now();
-        self.is_membership_published = false;
+        self.membership.invalidate();
         self.next_check = Instant::now() + active.overlay().status().poll_interval;
         self.report();
         pass.error
@@ -769,15 +735,14 @@ impl Parent {
 
     /// Retries failed writes, and retries the configuration file if it was invalid at startup.
     fn repair(&mut self) {
-        let latch = self.latch();
         let Some(active) = &mut self.active else { return };
+        let latch = self.membership.latch(Some(active.config()));
         if active.config().latch != latch {
             info!("strict is off: a command has deleted its latch");
             active.set_latch(latch);
             self.is_dirty = true;
         }
-        // The latch may also have opened since the file was written.
-        self.is_membership_published &= self.is_latch_stored == latch.is_some();
+        self.membership.repair(active.config());
         active.retry_save(&self.source);
 
         if active.loaded().fallback_reason().is_some()
@@ -786,11 +751,6 @@ impl Parent {
         {
             // Ignore errors: the next call tries again.
             let _ = self.spawn(Attempt::speculative(loaded));
-        }
-
-        if !self.is_membership_published {
-            // Ignore the error: `activate` logs it if the state directory is not writable.
-            let _ = self.publish_membership();
         }
     }
 
@@ -824,8 +784,7 @@ impl Parent {
             FromWorker::GossipRound => {
                 if active.on_gossip_round() {
                     self.reconcile();
-                    // Ignore the error: `repair` tries again.
-                    let _ = self.publish_membership();
+                    self.publish_membership();
                 }
             }
             FromWorker::Ready(summary) => {

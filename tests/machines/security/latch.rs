@@ -200,3 +200,25 @@ fn second_cluster_of_the_same_uid_opens_the_latch() {
     assert_second_cluster_works(&lab, 9094);
     wait_for_reason(&tunnel, "off: it would block a second cluster");
 }
+
+/// A latch that closes changes the membership in the same way as this `strict` does.
+#[test]
+fn full_disk_costs_the_membership_only_if_its_addresses_are_outdated() {
+    let (lab, identities) = (Lab::new(1), identities(3));
+    let machine = lab.machine(1);
+    machine.run("sh", &["-ec", "mkdir -p /run/state; mount -t tmpfs -o size=1m state /run/state"]);
+    let mut tunnel = Tunnel::start(machine, &identities[0], &shared_file(GOSSIP_ONLY, &identities));
+    tunnel.wait_until_attached();
+    assert!(!machine.attempt("cp", &["/dev/zero", "/run/state/log"]).status.success());
+
+    let mut reload = |identities: &[Identity], warning: &str| {
+        tunnel.write_config(&shared_file(&format!("{GOSSIP_ONLY}strict = 0"), identities));
+        assert!(tunnel.hushwire("reload", &[]).status.success());
+        let log = tunnel.process().log();
+        assert!(log.lines().any(|line| line.contains("WARN") && line.contains(warning)), "{log}");
+        machine.attempt("sh", &["-c", "cat /run/state/*.member"])
+    };
+    let stored = reload(&identities, "cannot update /run/state/").stdout;
+    assert!(String::from_utf8_lossy(&stored).contains("10.99.0.3:9094"));
+    assert!(!reload(&identities[..2], "removed the outdated /run/state/").status.success());
+}
