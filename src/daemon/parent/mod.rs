@@ -495,7 +495,8 @@ impl Parent {
         block: Option<usize>,
     ) -> Result<(), Error> {
         let mut config = loaded.for_block(block);
-        config.set_latch(self.membership.latch(self.active.as_ref().map(Active::config)));
+        let previous = self.active.as_ref().map(Active::config);
+        config.set_latch(self.membership.latch(config.gossip_port(), previous));
         let needed = netns_capabilities(&config, &sandbox::capabilities())?;
         for warning in &config.warnings {
             warn!("{warning}");
@@ -736,7 +737,7 @@ impl Parent {
     /// Retries failed writes, and retries the configuration file if it was invalid at startup.
     fn repair(&mut self) {
         let Some(active) = &mut self.active else { return };
-        let latch = self.membership.latch(Some(active.config()));
+        let latch = self.membership.latch(active.config().gossip_port(), Some(active.config()));
         if active.config().latch != latch {
             info!("strict is off: a command has deleted its latch");
             active.set_latch(latch);

@@ -26,8 +26,12 @@ fn member<'lab>(tunnel: &Tunnel<'lab>) -> Alertmanager<'lab> {
 }
 
 fn is_blocked(tunnel: &Tunnel<'_>) -> bool {
+    is_blocked_on(tunnel, 9094)
+}
+
+fn is_blocked_on(tunnel: &Tunnel<'_>, port: u16) -> bool {
     let socket = tunnel.machine().udp("0.0.0.0:0").expect("a free port");
-    let sent = socket.send_to(b"gossip", "192.0.2.77:9094");
+    let sent = socket.send_to(b"gossip", ("192.0.2.77", port));
     sent.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }
 
@@ -140,6 +144,28 @@ fn strict_in_the_file_deletes_the_latch() {
     wait_for_reason(&tunnel, "off: the file has `strict = false`; delete that line");
     reload("");
     assert!(!has_latch(&tunnel) && !is_blocked(&tunnel));
+}
+
+#[test]
+fn latch_does_not_follow_to_another_gossip_port() {
+    let head = format!("[gossip]\nport = 9095\n{}", GOSSIP_ONLY.replace("9094", "9095"));
+    for is_running in [true, false] {
+        let (lab, identities) = (Lab::new(1), identities(2));
+        let mut tunnel = latched(&lab, &identities, 0);
+        tunnel.write_config(&shared_file(&head, &identities));
+        assert!(!tunnel.said("check").contains("strict"));
+
+        if is_running {
+            assert!(tunnel.hushwire("reload", &[]).status.success());
+        } else {
+            tunnel.terminate();
+            assert!(tunnel.hushwire("firewall", &[]).status.success());
+            assert!(!is_blocked_on(&tunnel, 9095), "the boot unit has applied the latch");
+            tunnel.restart();
+            tunnel.wait_until_attached();
+        }
+        assert!(!has_latch(&tunnel) && !is_blocked_on(&tunnel, 9095), "running: {is_running}");
+    }
 }
 
 #[test]

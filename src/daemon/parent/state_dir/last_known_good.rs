@@ -40,7 +40,7 @@ impl LastKnownGood {
     /// Returns a configuration with the `strict` that hushwire has turned on by itself, if any.
     pub(crate) fn with_latch(&self, mut config: Config) -> Config {
         let published = Membership::read(&Membership::path_beside(&self.path));
-        config.set_latch(published.ok().and_then(|membership| membership.latch));
+        config.set_latch(published.ok().and_then(|stored| stored.latch_for(config.gossip_port())));
         config
     }
 

@@ -30,16 +30,15 @@ impl MembershipFile {
         Self { path, is_verified: false, has_latch: false, has_failed: false }
     }
 
-    /// Returns the latch in force, or before the first start the stored one. `active` is the
-    /// configuration in service.
-    pub(crate) fn latch(&self, active: Option<&Config>) -> Option<Latch> {
-        let stored = || Membership::read(&self.path).map(|stored| stored.latch);
-        match active {
-            None => stored().ok().flatten(),
-            // A command opens the latch by deleting it from the file. A lost file opens nothing.
-            Some(_) if self.has_latch && matches!(stored(), Ok(None)) => None,
-            Some(active) => active.latch,
-        }
+    /// Returns the latch for a gossip port: that of the `active` configuration, or before the first
+    /// start the stored one.
+    pub(crate) fn latch(&self, gossip_port: u16, active: Option<&Config>) -> Option<Latch> {
+        let stored = || Membership::read(&self.path);
+        let Some(active) = active else { return stored().ok()?.latch_for(gossip_port) };
+
+        // A command opens the latch by deleting it from the file. A lost file opens nothing.
+        let is_deleted = self.has_latch && stored().is_ok_and(|stored| stored.latch.is_none());
+        active.latch.filter(|_| !is_deleted && active.gossip_port() == gossip_port)
     }
 
     /// Makes the next [`Self::repair`] compare the file with the configuration.
@@ -69,7 +68,7 @@ impl MembershipFile {
         let path = self.path.display();
         if Membership::read(&self.path).is_ok_and(|stored| stored.flags() == membership.flags()) {
             if !had_failed {
-                warn!(%error, "cannot update {path}: a restart of hushwire forgets this change of strict");
+                warn!(%error, "cannot update {path}: the launcher and the next start miss this change of strict");
             }
         } else if fs::remove_file(&self.path).is_ok() {
             warn!(%error, "removed the outdated {path}: `hushwire exec` needs the configuration file");
