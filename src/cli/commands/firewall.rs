@@ -3,6 +3,7 @@
 //! hushwire-firewall.service runs this at boot, before the network.
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
 
@@ -12,7 +13,12 @@ use crate::cli::output::{Output, OutputError};
 use crate::config::load_for_all;
 use crate::daemon::{InService, LastKnownGood};
 use crate::overlay::{self, Removal};
+use crate::setup::unit;
 use crate::setup::unit::firewall::{self, Installed};
+use crate::sys::command::TimeLimit;
+
+/// How long to wait for systemd's answer. At a boot, the network waits for this command.
+const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Install the firewall table that keeps gossip in the overlay
 ///
@@ -98,9 +104,20 @@ pub(super) fn install(
     {
         remark(format_args!("hushwire: {error}"));
     }
-    let config = last_known_good.with_latch(config?);
+    let mut config = last_known_good.with_latch(config?);
 
-    let outcome = match firewall::install(&config, &last_known_good).map_err(Failure::failed)? {
+    // A retired machine may serve other clusters now, and no hushwire would spare their sockets.
+    let _limit = TimeLimit::start(SYSTEMD_TIMEOUT);
+    let retired = config.latch.and_then(|_| unit::retired_service(path));
+    if retired.is_some() {
+        config.set_latch(None);
+    }
+
+    let installed = firewall::install(&config, &last_known_good).map_err(Failure::failed)?;
+    if let (Some(name), Installed::Now) = (retired, &installed) {
+        writeln!(out, "{name}.service is not enabled, so strict stays off until it starts")?;
+    }
+    let outcome = match installed {
         Installed::Now => "installed",
         Installed::ByRunningHushwire => "kept by the running hushwire",
     };

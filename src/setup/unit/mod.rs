@@ -18,6 +18,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::uninstall::CONFIG_DIRECTORY;
 use crate::alertmanager::systemd::settings::Settings;
 use crate::config::ServiceUser;
 use crate::daemon::KEY_COPIES;
@@ -47,6 +48,28 @@ pub(crate) fn no_systemd_hint(start: &str) -> &'static str {
     }
 }
 
+/// Returns the name of a configuration's service, if systemd reports it as disabled or masked.
+pub(crate) fn retired_service(configuration: &Path) -> Option<String> {
+    // A masked unit has no text that would name its configuration, so go by the path.
+    let is_of_service = configuration.parent() == Some(Path::new(CONFIG_DIRECTORY));
+    let name = name_for(configuration).filter(|_| is_of_service)?;
+    ["disabled", "masked", "masked-runtime"].contains(&file_state(&name).as_str()).then_some(name)
+}
+
+/// Returns the name that the service of a configuration file has, without `.service`.
+fn name_for(configuration: &Path) -> Option<String> {
+    Some(match configuration.file_stem()?.to_str()? {
+        "hushwire" => "hushwire".to_owned(),
+        instance => format!("hushwire@{instance}"),
+    })
+}
+
+/// Returns a unit's `UnitFileState`, such as `enabled`; empty if systemd does not answer.
+fn file_state(name: &str) -> String {
+    let state = systemctl(&["show", "--value", "--property", "UnitFileState", "--", name]);
+    state.unwrap_or_default().trim().to_owned()
+}
+
 /// A unit file and its drop-ins.
 pub(crate) struct Unit {
     /// The unit's name, without `.service`.
@@ -58,11 +81,7 @@ impl Unit {
     /// Returns the unit that runs with a configuration file.
     pub(crate) fn find(configuration: &Path) -> Option<Self> {
         let path = std::path::absolute(configuration).ok()?;
-        let name = match path.file_stem()?.to_str()? {
-            "hushwire" => "hushwire".to_owned(),
-            instance => format!("hushwire@{instance}"),
-        };
-        let unit = Self::load(&name)?;
+        let unit = Self::load(&name_for(&path)?)?;
         let command = unit.settings.words("ExecStart");
         command.iter().any(|word| Path::new(word) == path).then_some(unit)
     }
@@ -89,8 +108,7 @@ impl Unit {
 
     /// Returns true if the unit is not enabled for the next boot.
     pub(crate) fn stays_down_at_boot(&self) -> bool {
-        let show = ["show", "--value", "--property", "UnitFileState", "--", &self.name];
-        ["disabled", "enabled-runtime"].contains(&systemctl(&show).unwrap_or_default().trim())
+        ["disabled", "enabled-runtime"].contains(&file_state(&self.name).as_str())
     }
 
     /// Returns the unit's `ActiveState`, such as `activating`; empty if systemd does not run.

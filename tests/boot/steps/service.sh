@@ -38,6 +38,26 @@ install_under_firewalld() {
   has_not_said firewalld
 }
 
+retired_machine() {
+  local event
+  with_tunnel new
+  succeeds systemctl stop hushwire
+  succeeds sh -c 'sed -i "s/}$/,\"latch\":{\"uid\":0,\"in_other_netns\":false}}/" /var/lib/hushwire/*.member'
+  # hushwire would apply the latch by itself.
+  printf '[Unit]\nConditionPathExists=/missing\n' | install -D -m 644 /dev/stdin "$tree$UNITS/hushwire.service.d/idle.conf"
+  for event in enable disable mask; do
+    succeeds systemctl "$event" hushwire
+    power_off
+    boot
+    succeeds nft list table inet hushwire_hush0
+    if [[ $event == enable ]]; then said strict_out; else has_not_said strict_out; fi
+  done
+
+  echo 'systemd does not answer'
+  succeeds env PATH=/missing /usr/bin/hushwire firewall
+  succeeds nft list chain inet hushwire_hush0 strict_out
+}
+
 # host_firewall NAME COMMAND...: the command takes the rule for the overlay away.
 host_firewall() {
   local name=$1
