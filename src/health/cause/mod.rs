@@ -171,6 +171,11 @@ causes! {
         message: "hushwire does not run, and its firewall table is missing: gossip may leave unencrypted",
         fix: "start it, or run `hushwire firewall`",
     }
+    LeftoverStrict = "leftover_strict", Identified, "Not running" {
+        message: "its firewall table, inet {detail}, still blocks Alertmanager's gossip outside the tunnel, so \
+            Alertmanager notifies on its own",
+        fix: "to let it gossip in plaintext again, run `hushwire firewall --remove` on each machine",
+    }
     NoTunDevice = "no_tun_device", Process, "No TUN device", GrantPrivileges {
         message: "cannot open /dev/net/tun: {detail}",
         fix: "give {machine} the device",

@@ -182,6 +182,21 @@ fn running_daemon_notices_that_a_command_has_deleted_the_latch() {
 }
 
 #[test]
+fn doctor_names_the_table_that_blocks_a_restored_member_while_hushwire_is_stopped() {
+    let lab = Lab::new(1);
+    let mut tunnel = latched(&lab, &identities(2), 0);
+    tunnel.terminate();
+    let finding = "table, inet hushwire_hush0, still blocks Alertmanager's gossip";
+    assert!(!tunnel.said("doctor").contains(finding));
+
+    let _restored = Alertmanager::start(lab.machine(1), &plaintext(1, 2, 9094, &[]));
+    let said = tunnel.said("doctor");
+    assert!(said.contains(finding) && said.contains("`hushwire firewall --remove`"), "{said}");
+    assert!(tunnel.hushwire("firewall", &["--remove"]).status.success());
+    assert!(!is_blocked(&tunnel) && !tunnel.said("doctor").contains(finding));
+}
+
+#[test]
 fn member_with_another_uid_opens_the_latch() {
     let lab = Lab::new(1);
     let tunnel = latched(&lab, &identities(2), 54321);

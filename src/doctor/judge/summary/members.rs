@@ -183,6 +183,7 @@ mod tests {
                 address: Some(address(BOTH[0])),
                 has_tls: false,
                 member_list: listed(&BOTH),
+                blocking_table: None,
             });
         };
         assert_eq!(
