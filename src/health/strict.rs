@@ -1,5 +1,7 @@
 //! Whether `strict` is on, and if not, why. `status` and `doctor` print the reason.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::text;
@@ -28,6 +30,9 @@ pub(crate) enum StrictState {
 }
 
 impl StrictState {
+    /// How long gossip outside the tunnel stays the reported reason, after its last packet.
+    pub(crate) const OUTSIDE_TTL: Duration = Duration::from_secs(20);
+
     /// Returns true while hushwire watches the member's gossip, in order to turn `strict` on.
     pub(crate) fn is_pending(self) -> bool {
         matches!(self, Self::SecondCluster | Self::GossipOutside | Self::FirstMinute)
@@ -49,11 +54,14 @@ impl StrictState {
                 format!("it waits for {} to move to the overlay", text::list(outside))
             }
             _ if !awaited.is_empty() => format!(
-                "it waits for {}, with which Alertmanager has not gossiped in the tunnel lately",
+                "it waits for {}, to which Alertmanager has sent no datagram lately; with TLS, it sends none",
                 text::list(awaited)
             ),
             Self::GossipOutside => {
-                "Alertmanager still gossips with a member outside the overlay".into()
+                format!(
+                    "Alertmanager has gossiped outside the overlay in the last {} s",
+                    Self::OUTSIDE_TTL.as_secs()
+                )
             }
             Self::FirstMinute => {
                 "it turns itself on once all gossip has stayed in the tunnel for a minute".into()

@@ -31,6 +31,7 @@ use crate::daemon::clock::monotonic;
 use crate::daemon::error::Error;
 use crate::deployment::Deployment;
 use crate::health::status::{ConfigurationStatus, ParentStatus};
+use crate::health::strict::StrictState;
 use crate::health::warning::{Outside, Warning};
 use crate::overlay::{JoinSignal, NetnsTarget, Reconciler};
 use crate::sys::sandbox;
@@ -351,6 +352,15 @@ impl Active {
         }
         if self.exposure.warning() != before {
             self.scan_schedule.invalidate();
+        }
+    }
+
+    /// Looks for a member that has moved to the overlay since the last poll, so that a status
+    /// does not give its absence as the reason why `strict` is off.
+    pub(super) fn refresh_strict_state(&mut self, parent: &ParentStatus) {
+        if self.latch_watch.state(self.config(), Instant::now()) == Some(StrictState::NoMember) {
+            self.poll_alertmanager();
+            self.publish(parent);
         }
     }
 

@@ -4,8 +4,6 @@
 //! to every other member's overlay address, while its user has sent no gossip outside the tunnel.
 //! A member outside the overlay never opens the latch, because that is the slip which it guards.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 
 use crate::alertmanager::observe::sockets::Sockets;
@@ -14,9 +12,6 @@ use crate::config::model::Config;
 use crate::config::strict::Latch;
 use crate::health::strict::StrictState;
 use crate::overlay::{Reconciler, StrictRules};
-
-/// How long gossip outside the tunnel stays the reported reason, after its last packet.
-const REASON_TTL: Duration = Duration::from_secs(20);
 
 /// The member that listens on this machine's overlay address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +113,7 @@ impl LatchWatch {
             _ if config.is_strict_set => StrictState::Disabled,
             _ if self.member.is_none() => StrictState::NoMember,
             _ if self.has_second_cluster => StrictState::SecondCluster,
-            Some(last) if now < last + REASON_TTL => StrictState::GossipOutside,
+            Some(last) if now < last + StrictState::OUTSIDE_TTL => StrictState::GossipOutside,
             _ => StrictState::FirstMinute,
         })
     }
@@ -126,6 +121,8 @@ impl LatchWatch {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const LATCH: Latch = Latch { uid: 7, in_other_netns: false };

@@ -810,6 +810,7 @@ impl Parent {
                 // Respond now, and only schedule a check. Running the check first could delay the
                 // response, because another program can hold the kernel's routing lock for seconds.
                 self.is_dirty = true;
+                active.refresh_strict_state(&self.status);
                 let reconciler = active.overlay().reconciler();
                 // If the table is missing, report zero. The scheduled check reinstalls the table.
                 let refused = reconciler.refused().unwrap_or_default();

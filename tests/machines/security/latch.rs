@@ -123,6 +123,25 @@ fn latch_stays_open_for_a_member_that_is_missing_or_outside() {
     wait_for_reason(&midway[0], "off: it waits for machine2 to move");
 }
 
+/// The sockets stand for a member that restarts on the overlay, between two polls of the parent.
+#[test]
+fn first_status_after_a_move_knows_the_member() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let tunnels = Tunnel::start_all_with(&lab, GOSSIP_ONLY, &identities(1));
+    let reason = "no Alertmanager listens only on the overlay";
+    for _ in 0..3 {
+        let old = machine.listen("0.0.0.0:9094").expect("a free port");
+        wait_for(reason, seconds(60), || tunnels[0].said("status").contains(reason).then_some(()));
+        sleep(seconds(1));
+        drop(old);
+
+        let _moved = machine.listen("10.99.0.1:9094").expect("a free port");
+        let said = tunnels[0].said("status");
+        assert!(said.contains("it turns itself on once"), "{said}");
+    }
+}
+
 #[test]
 fn strict_in_the_file_deletes_the_latch() {
     let (lab, identities) = (Lab::new(1), identities(2));
@@ -257,9 +276,10 @@ fn full_disk_costs_the_membership_only_if_its_addresses_are_outdated() {
         assert!(tunnel.hushwire("reload", &[]).status.success());
         let log = tunnel.process().log();
         assert!(log.lines().any(|line| line.contains("WARN") && line.contains(warning)), "{log}");
-        machine.attempt("sh", &["-c", "cat /run/state/*.member"])
+        let stored = machine.attempt("sh", &["-c", "cat /run/state/*.member"]).stdout;
+        String::from_utf8_lossy(&stored).contains("10.99.0.3:9094")
     };
-    let stored = reload(&identities, "cannot update /run/state/").stdout;
-    assert!(String::from_utf8_lossy(&stored).contains("10.99.0.3:9094"));
-    assert!(!reload(&identities[..2], "removed the outdated /run/state/").status.success());
+    assert!(reload(&identities, "cannot update /run/state/"));
+    // The removal makes room, so the file may be back already.
+    assert!(!reload(&identities[..2], "removed the outdated /run/state/"));
 }
