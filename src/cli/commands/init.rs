@@ -16,8 +16,7 @@ use ipnet::IpNet;
 
 use super::keyfile::{KeyFile, NotWritten, parent_directory};
 use super::keys::new_private_key;
-use super::{Environment, Failure, first_use, load};
-use crate::alertmanager::live_cluster;
+use super::{Environment, Failure, load};
 use crate::cli::output::Output;
 use crate::cli::{ConfigFile, single_address};
 use crate::config::model::{Config, DEFAULT_LISTEN_PORT};
@@ -25,9 +24,11 @@ use crate::config::strict::Strict;
 use crate::config::{
     self, Document, Host, PeerEndpoint, Protocol, ValueError, network, parser, values,
 };
+use crate::control::uapi::fetch_status;
 use crate::deployment::Deployment;
 use crate::overlay;
-use crate::pages::README;
+use crate::pages::{MIGRATION_PAGE, README};
+use crate::setup::conflicts::{Conflict, Proposal, Subject};
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
 use crate::tunnel::{PrivateKey, PublicKey};
@@ -52,8 +53,8 @@ Examples, on the first machine and on each other one:
 
 Exit codes:
   0  the key is written and the block is printed
-  1  a key exists, the address or its subnet is in use, or key or block cannot
-     be written; nothing was changed
+  1  a key exists, the address or its subnet is in use, --strict would split a
+     live cluster, or key or block cannot be written; nothing was changed
   2  invalid arguments; nothing was changed"
 )]
 pub(crate) struct InitArgs {
@@ -159,13 +160,16 @@ fn endpoint(text: &str) -> Result<String, ValueError> {
 
 pub(super) fn run(
     arguments: &InitArgs,
+    environment: &Environment,
     deployment: &Deployment,
     out: &mut Output,
 ) -> Result<(), Failure> {
     let config = arguments.file.path();
     require_file(config)?;
     require_default_key(config, deployment)?;
-    require_new_addresses(&arguments.address)?;
+    let key = new_private_key()?;
+    let conflicts = find_conflicts(key.public_key(), arguments, environment, deployment);
+    refuse(&conflicts, Subject::RealAddress)?;
 
     // Look for an existing key wherever the service would. If the service gets its key from a
     // secret store, it would ignore a new key file.
@@ -173,7 +177,8 @@ pub(super) fn run(
     if let Some(existing) = load::find_key(name, config, &Environment::default(), deployment) {
         return reprint_block(&existing, arguments, out);
     }
-    require_unused_subnets(&arguments.address)?;
+    refuse(&conflicts, Subject::Subnet)?;
+    refuse(&conflicts, Subject::LiveCluster)?;
 
     let directory = parent_directory(config);
     let as_root = if rustix::process::geteuid().is_root() { "" } else { "run this as root, or " };
@@ -184,7 +189,6 @@ pub(super) fn run(
         ))
     })?;
 
-    let key = new_private_key()?;
     let path = directory.join(name);
     let file = match KeyFile::write(&path, &key.to_base64()) {
         Ok(file) => file,
@@ -232,10 +236,9 @@ pub(super) fn run(
         );
         notes += &comment(&format!("note: {note}"));
     }
-    if let Some(warning) = strict_warning(arguments, &text, config, deployment) {
-        // Print this as a note instead of a warning, because `strict` blocks nothing until hushwire
-        // starts with this file.
-        notes += &comment(&format!("note: {warning}"));
+    // A port is only a note, because the reader has no file to change yet. `check` refuses it.
+    for conflict in &conflicts {
+        notes += &comment(&format!("note: {}", conflict.to_warning().text));
     }
 
     // A closed standard error is ignored.
@@ -296,31 +299,55 @@ fn require_default_key(config: &Path, deployment: &Deployment) -> Result<(), Fai
     )))
 }
 
-/// Refuses an address that this machine already has. With each machine's real address in the shared
-/// file, the firewall would block all traffic between them.
-fn require_new_addresses(addresses: &[IpNet]) -> Result<(), Failure> {
-    let addresses: Vec<_> = addresses.iter().map(IpNet::addr).collect();
-    let Some((address, interface)) = overlay::non_tunnel_with_address(&addresses) else {
-        return Ok(());
+/// Returns the conflicts that this machine's block, and any `--strict`, would have.
+fn find_conflicts(
+    key: PublicKey,
+    arguments: &InitArgs,
+    environment: &Environment,
+    deployment: &Deployment,
+) -> Vec<Conflict> {
+    let path = arguments.file.path();
+    let parse = |endpoints: &[String]| {
+        let block = block(&arguments.name(), &[key], endpoints, &arguments.address);
+        parser::parse_for_all(&block, path)
     };
-    Err(Failure::failed(format_args!(
-        "{interface} already has the address {address}\n\
-         --address takes a new address for the tunnel, from a subnet that your network does not use. \
-         hushwire blocks that address outside the tunnel. Nothing was changed."
-    )))
+    // An endpoint is invalid if it is the overlay address too, which is then a real address.
+    // `check` reports any other contradiction between the arguments.
+    let Ok(shared) = parse(&arguments.endpoints()).or_else(|_| parse(&[])) else {
+        return Vec::new();
+    };
+    let strict = arguments.strict.clone().map_or(Strict::Off, |user| Strict::Users(vec![user]));
+    let config = Config { strict, ..shared.for_block(Some(0)) };
+
+    let status = fetch_status(&config.interface.name);
+    let state_directory = environment.state_directory.as_deref();
+    let proposal =
+        Proposal::with_status(&config, path, state_directory, deployment, status.as_ref())
+            .beside(status.as_ref().ok());
+    let mut conflicts = proposal.conflicts(Subject::ADDRESSES_AND_PORTS);
+    conflicts.extend(proposal.for_new_cluster().conflicts(&[Subject::LiveCluster]));
+    conflicts
 }
 
-/// Refuses an address from a subnet that this machine uses, such as that of the admins' VPN.
-fn require_unused_subnets(addresses: &[IpNet]) -> Result<(), Failure> {
-    let subnets = network::around(addresses.iter().copied(), &[]);
-    let Some(problem) = first_use::describe_used_subnet(&subnets, config::DEFAULT_NAME) else {
-        return Ok(());
+/// Fails if a conflict about this subject is an error. The fix is in the terms of the arguments.
+fn refuse(conflicts: &[Conflict], subject: Subject) -> Result<(), Failure> {
+    let is_refused = |conflict: &&Conflict| conflict.subject == subject && conflict.is_error;
+    let Some(Conflict { problem, .. }) = conflicts.iter().find(is_refused) else { return Ok(()) };
+
+    let new_address = "--address takes a new address for the tunnel, from a subnet that your network \
+                       does not use";
+    let fix = match subject {
+        Subject::LiveCluster => format!(
+            "Leave out --strict, which is for a new cluster, and follow {MIGRATION_PAGE} instead"
+        ),
+        Subject::RealAddress => {
+            format!("{new_address}. hushwire blocks that address outside the tunnel")
+        }
+        _ => format!(
+            "{new_address}. If hushwire replaces another tunnel, take that tunnel down first"
+        ),
     };
-    let text = format!(
-        "hushwire: {problem}\n\
-         --address takes a new address for the tunnel, from a subnet that your network does not use. \
-         If hushwire replaces another tunnel, take that tunnel down first. Nothing was changed."
-    );
+    let text = format!("hushwire: {problem}\n{fix}. Nothing was changed.");
     Err(Failure::Failed(wrap::lines(&text).trim_end().to_owned()))
 }
 
@@ -379,20 +406,6 @@ fn output(key: PublicKey, arguments: &InitArgs, wants_filter: bool) -> String {
     let filter = (wants_filter && !arguments.block_only).then(|| filter(arguments));
     let block = block(&arguments.name(), &[key], &arguments.endpoints(), &arguments.address);
     filter.unwrap_or_default() + &block
-}
-
-/// Returns a warning if `--strict` is given although Alertmanager is in a live cluster. `text` is
-/// the configuration that was printed.
-fn strict_warning(
-    arguments: &InitArgs,
-    text: &str,
-    path: &Path,
-    deployment: &Deployment,
-) -> Option<String> {
-    let strict = Strict::Users(vec![arguments.strict.clone()?]);
-    // Parsing fails if the arguments conflict with each other. `hushwire check` reports that later.
-    let printed = parser::parse_for_all(text, path).ok()?;
-    live_cluster::warning(&Config { strict, ..printed }, deployment)
 }
 
 /// Returns the shared `[filter]` section, with the subnet that contains this machine's addresses.

@@ -103,7 +103,7 @@ fn setup(
     is_member_missing: bool,
 ) -> Option<Setup> {
     let configured_container = match &config.interface.netns {
-        // Ignore an error here, because `conflicts::namespace_conflict` reports it.
+        // Ignore an error here, because it is among the conflicts with the machine.
         Some(Netns::Container(container)) => docker.selected(&container.which).ok()?,
         Some(_) => return None,
         None => None,

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use super::conflicts::find_conflicts;
 use super::files;
 use super::settle::fetch_settled;
 use crate::config::model::{Config, Keys};
@@ -12,6 +11,7 @@ use crate::daemon::{LastKnownGood, drift};
 use crate::deployment::Deployment;
 use crate::doctor::facts::{Daemon, Facts};
 use crate::health::warning::Warning;
+use crate::setup::conflicts::{Conflict, Proposal, Subject};
 use crate::setup::unit::sandbox;
 use crate::sys::parallel;
 
@@ -60,7 +60,7 @@ impl Sources<'_> {
         let next_config = file.or_else(|| self.parse_copy(last_good.read()));
 
         let mut conflicts = match &next_config {
-            Some((config, _)) => take_conflicts(config, daemon.as_mut().ok()),
+            Some((config, _)) => self.take_conflicts(config, &mut daemon),
             None => Vec::new(),
         };
         if running_config.as_ref().is_none_or(|loaded| !loaded.reload_successful) {
@@ -86,6 +86,41 @@ impl Sources<'_> {
             daemon,
         };
         Ok((facts, keys))
+    }
+
+    /// Returns the conflicts of a configuration with this machine, and removes the daemon's
+    /// warnings that repeat them.
+    fn take_conflicts(
+        &self,
+        config: &Config,
+        daemon: &mut Result<Daemon, ClientError>,
+    ) -> Vec<Warning> {
+        use Subject::{GossipPort, Host, LiveCluster, RealAddress, Subnet, TcpPort, UdpPort};
+
+        let status = daemon.as_ref().map(|daemon| &daemon.state);
+        let mut subjects = vec![RealAddress, Subnet, Host, UdpPort, TcpPort];
+        // Beside a running hushwire, the checks of Alertmanager report these two in more detail.
+        if matches!(status, Err(ClientError::NotRunning { .. })) {
+            subjects.extend([GossipPort, LiveCluster]);
+        }
+        let proposal = Proposal::with_status(
+            config,
+            &config.path,
+            self.state_directory,
+            self.deployment,
+            status,
+        );
+        let mut found = proposal.beside(status.ok()).conflicts(&subjects);
+        // The check of the firewall table reports a `strict` that is in force.
+        found.retain(|conflict| conflict.subject != LiveCluster || conflict.is_error);
+
+        let found: Vec<_> = found.iter().map(Conflict::to_warning).collect();
+        if let Ok(Daemon { state, .. }) = daemon {
+            state
+                .warnings
+                .retain(|warning| !found.iter().any(|conflict| conflict.repeats(warning)));
+        }
+        found
     }
 
     /// Parses a saved copy of the file. Errors are ignored, because the operator can fix only the
@@ -116,16 +151,6 @@ pub(crate) fn hung_path(config: &Path, state_directory: Option<&Path>) -> Option
 fn key_files(path: &Path) -> Vec<PathBuf> {
     let parsed = config::load_for_all(path);
     parsed.map(|config| config.key_files.all).unwrap_or_default()
-}
-
-/// Returns the conflicts of a configuration with this machine, and removes the daemon's warnings
-/// that repeat them.
-fn take_conflicts(config: &Config, daemon: Option<&mut Daemon>) -> Vec<Warning> {
-    let found = find_conflicts(config, daemon.as_ref().map(|daemon| &daemon.state));
-    if let Some(Daemon { state, .. }) = daemon {
-        state.warnings.retain(|warning| !found.iter().any(|conflict| conflict.repeats(warning)));
-    }
-    found
 }
 
 /// Returns why the systemd service cannot read a configuration or its keys.

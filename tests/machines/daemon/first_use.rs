@@ -1,11 +1,13 @@
 //! An address, a subnet or a port that the machine already uses is refused, until it has been in
-//! service.
+//! service. So is a `strict` that would split a live cluster.
 
 use std::process::Output;
 
+use crate::support::alertmanager::Alertmanager;
 use crate::support::doctor::assert_says;
 use crate::support::lab::{Family, Lab, overlay, underlay, with_port};
 use crate::support::machine::Machine;
+use crate::support::process::{Process, need};
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel, shared_file};
 use crate::support::{Scratch, seconds, wait_for};
 
@@ -188,8 +190,7 @@ fn subnet_of_a_name_server_or_a_login_is_refused_but_not_that_of_a_wide_route() 
         machine.ip(&format!("route add {command}"));
     }
     let files = files_with("");
-    let assert_passes = || assert!(hushwire(machine, &files, "check", &[]).status.success());
-    assert_passes();
+    assert_passes(&hushwire(machine, &files, "check", &[]));
 
     for (family, remote) in [(Family::V4, "10.99.0.50"), (Family::V6, "fd99::50")] {
         let resolved = "mkdir -p /run/systemd/resolve; echo $0 >/run/systemd/resolve/resolv.conf";
@@ -204,7 +205,7 @@ fn subnet_of_a_name_server_or_a_login_is_refused_but_not_that_of_a_wide_route() 
         let login = machine.connect(at.parse().expect("an address"), seconds(30)).expect("a route");
         assert_subnet_is_refused(machine, &format!("has a connection with {at}"));
         login.shutdown(std::net::Shutdown::Both).expect("a connection");
-        assert_passes();
+        assert_passes(&hushwire(machine, &files, "check", &[]));
     }
 }
 
@@ -260,4 +261,146 @@ fn taken_udp_port_is_refused_until_it_has_been_in_service() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && !said.contains("stop"), "{said}");
     assert_says(&said, "warning: UDP port 51820 on IPv4: Address");
+}
+
+#[track_caller]
+fn assert_passes(output: &Output) -> String {
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{said}");
+    said
+}
+
+/// Runs `init` for machine1 in an empty directory. Also returns true if it has written a key.
+fn init(machine: &Machine, options: &[&str]) -> (Output, bool) {
+    let empty = Scratch::new("init");
+    let arguments = [&["machine1.test", "--address=10.99.0.1"], options].concat();
+    (hushwire(machine, &empty, "init", &arguments), empty.path().join("private.key").exists())
+}
+
+#[test]
+fn listener_on_a_tcp_port_is_refused_until_that_port_has_been_in_service() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let identities = [Identity::new(1, Family::V4, &[Family::V4]).with_tcp()];
+    let file = shared_file(&format!("{GOSSIP_ONLY}[metrics]\nlisten = \":9586\""), &identities);
+    let files = Tunnel::write_files(&identities[0], &file);
+    let owner = format!("(process {})", std::process::id());
+    for (address, port) in [("0.0.0.0", 51820), ("127.0.0.1", 51820), ("0.0.0.0", 9586)] {
+        let _proxy = machine.listen(&with_port(address, port)).expect("the port is free");
+        let problem = format!("TCP port {port} is already in use by");
+        for options in [&[][..], &["--json"]] {
+            let output = hushwire(machine, &files, "check", options);
+            assert_refused(&output, &problem);
+            assert_refused(&output, &owner);
+        }
+        let doctor = hushwire(machine, &files, "doctor", &[]).stdout;
+        assert_says(&String::from_utf8_lossy(&doctor), &problem);
+    }
+
+    let proxy = machine.listen("0.0.0.0:51820").expect("the port is free");
+    let (output, has_key) = init(machine, &[]);
+    assert_says(&assert_passes(&output), "# note: TCP port 51820 is already in use by");
+    assert!(has_key);
+
+    // A start refuses nothing, and so puts the port in service.
+    let mut tunnel = Tunnel::start(machine, &identities[0], &file);
+    tunnel.wait_until_attached();
+    assert_says(&assert_passes(&tunnel.hushwire("check", &[])), "no peer can connect by TCP yet");
+    assert_passes(&tunnel.hushwire("reload", &[]));
+    drop(proxy);
+
+    let _web = machine.listen("0.0.0.0:443").expect("the port is free");
+    tunnel.write_config(&file.replace("tcp:192.0.2.1:51820", "tcp:192.0.2.1:443"));
+    for command in ["check", "reload"] {
+        assert_refused(&tunnel.hushwire(command, &[]), "TCP port 443 is already in use by");
+    }
+}
+
+/// Starts a program with this name that listens on TCP port 9094 of an address.
+fn listen_as(machine: &Machine, name: &str, address: &str) -> Process {
+    let program = format!("/run/{name}");
+    machine.run("ln", &["-sf", &need("socat").display().to_string(), &program]);
+    let listen = format!("TCP4-LISTEN:9094,bind={address},reuseaddr,fork");
+    let process = machine.start("env", &[&program, &listen, "/dev/null"]);
+    wait_for("its port", seconds(30), || {
+        machine.run("ss", &["-Hltn", "sport = 9094"]).contains(address).then_some(())
+    });
+    process
+}
+
+#[test]
+fn neighbour_on_the_gossip_port_is_refused_unless_it_may_serve_the_member() {
+    let lab = Lab::new(1);
+    let machine = lab.machine(1);
+    let check = |files: &Scratch, options: &[&str]| hushwire(machine, files, "check", options);
+    let files = files_with("");
+    let problem = "listens on 0.0.0.0:9094, so the gossip port is not free";
+
+    let kafka = listen_as(machine, "kafka", "0.0.0.0");
+    assert_refused(&check(&files, &[]), "kafka (PID");
+    assert_refused(&check(&files, &["--json"]), problem);
+    assert_says(&assert_passes(&init(machine, &[]).0), "# note: kafka (PID");
+    let mut identities = Identity::all(2, Family::V4, &[Family::V4]);
+    identities[0].extra = "alertmanager = false".into();
+    let bystander = Tunnel::write_files(&identities[0], &shared_file("", &identities));
+    for unaffected in [bystander, files_with("[interface]\nnetns = \"/run/netns/member\"")] {
+        assert!(!assert_passes(&check(&unaffected, &[])).contains("gossip port"));
+    }
+    drop(kafka);
+
+    let on_one_address = listen_as(machine, "kafka", "192.0.2.1");
+    assert_eq!(assert_passes(&check(&files, &[])), "");
+    drop(on_one_address);
+
+    let proxy = listen_as(machine, "haproxy", "0.0.0.0");
+    assert_refused(&check(&files, &[]), problem);
+    let behind = Alertmanager::start(machine, &["--cluster.listen-address=127.0.0.1:9095".into()]);
+    assert_eq!(assert_passes(&check(&files, &[])), "");
+    drop((proxy, behind));
+
+    let member =
+        Alertmanager::start(machine, &["--cluster.advertise-address=192.0.2.1:9094".into()]);
+    assert_eq!(assert_passes(&check(&files, &[])), "");
+    drop(member);
+
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let _later = listen_as(machine, "kafka", "0.0.0.0");
+    assert_says(&assert_passes(&tunnels[0].hushwire("check", &[])), "warning: kafka (PID");
+}
+
+#[test]
+fn strict_is_refused_beside_a_live_cluster_until_a_file_has_been_in_service() {
+    let lab = Lab::new(2);
+    let machine = lab.machine(1);
+    let start = |own: usize, peer: usize| {
+        let flags = [
+            format!("--cluster.advertise-address=192.0.2.{own}:9094"),
+            format!("--cluster.peer=192.0.2.{peer}:9094"),
+        ];
+        Alertmanager::start(lab.machine(own), &flags)
+    };
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let strict = shared_file(&format!("{GOSSIP_ONLY}strict = 0"), &identities);
+    let files = Tunnel::write_files(&identities[0], &strict);
+
+    let member = start(1, 2);
+    assert_passes(&init(machine, &["--strict=0"]).0);
+    assert_passes(&hushwire(machine, &files, "check", &[]));
+
+    let _other = start(2, 1);
+    member.wait_for_members(&["192.0.2.1:9094", "192.0.2.2:9094"].map(String::from), seconds(30));
+    let problem = "in a live cluster with 192.0.2.2:9094: strict cuts it off";
+    let (output, has_key) = init(machine, &["--strict=0"]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_says(&said, problem);
+    assert_says(&said, "Leave out --strict");
+    assert!(output.status.code() == Some(1) && output.stdout.is_empty() && !has_key, "{said}");
+    assert_passes(&init(machine, &[]).0);
+
+    assert_refused(&hushwire(machine, &files, "check", &[]), problem);
+    assert_passes(&hushwire(machine, &files, "check", &["--json"]));
+
+    let tunnels = Tunnel::start_all(&lab, &identities[..1]);
+    tunnels[0].write_config(&strict);
+    assert_says(&assert_passes(&tunnels[0].hushwire("check", &[])), problem);
 }

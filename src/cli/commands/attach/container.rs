@@ -20,7 +20,7 @@ use crate::alertmanager::observe::listeners;
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
-use crate::cli::commands::{Environment, Failure, first_use, load, print_outcome, remark};
+use crate::cli::commands::{Environment, Failure, load, print_outcome, remark};
 use crate::cli::output::Output;
 use crate::config::model::Config;
 use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
@@ -35,6 +35,7 @@ use crate::health::strict::TURN_OFF;
 use crate::health::warning::rootless_advice;
 use crate::overlay;
 use crate::pages::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE};
+use crate::setup::conflicts::{Proposal, Subject};
 use crate::setup::container::{Attached, Detached, Host, leaving};
 use crate::setup::port_holder::PortHolder;
 use crate::setup::uninstall::CONFIG_DIRECTORY;
@@ -78,7 +79,10 @@ pub(super) fn attach(
     let host = load_host(request.config, environment)?;
     let config = &host.config;
     let wanted = parse_container(request.target, config)?;
-    first_use::refuse_conflict(config, &config.path, environment)?;
+    // The gossip port and a live cluster depend on the container, and are checked below.
+    let subjects = [Subject::RealAddress, Subject::Subnet, Subject::UdpPort, Subject::TcpPort];
+    let state_directory = environment.state_directory.as_deref();
+    Proposal::new(config, &config.path, state_directory, &Deployment::Host).refuse(&subjects)?;
     if !request.force {
         refuse_unusable_socket(&host)?;
     }
