@@ -16,6 +16,12 @@
         inventory: {hosts: {machine1.example.org: {ansible_host: 127.0.0.1, ansible_ssh_extra_args: -o HostName=192.0.2.1}}}
         fails_with: Set its hushwire_endpoint
 
+    - name: Choose the port of the ssh server for the TCP fallback
+      ansible.builtin.import_tasks: ../shared/tasks/run.yml
+      vars:
+        inventory: {hosts: {machine1.example.org: {hushwire_endpoint: ["192.0.2.1:51820", "tcp:192.0.2.1:22"]}}}
+        fails_with: another port with hushwire_endpoint
+
     - name: Drop strict from the inventory
       ansible.builtin.import_tasks: ../shared/tasks/run.yml
       vars:

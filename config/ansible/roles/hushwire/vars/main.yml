@@ -10,6 +10,11 @@ _hushwire_is_there: "{{ _hushwire_pubkey.rc == 0 }}"
 _hushwire_or_name_endpoint: >-
   || { echo "If a machine cannot be reached, open its UDP port, or set its hushwire_endpoint in the inventory
   to a HOST:PORT at which the other machines reach it." >&2; exit 1; }
+# The error of `hushwire check`. Its hint for a taken port names a line of the shared file, which each run overwrites.
+_hushwire_refusal: >-
+  {{ _hushwire_check.stderr | default(_hushwire_check.msg, true)
+  | regex_replace('(?s)change\\s+the\\s+port\\s+in\\s+this\\s+machine.*',
+  "give this machine another port with hushwire_endpoint in the inventory") }}
 
 # For the steps of playbook.yml and rollback.yml.
 _hushwire_has_alertmanager: "{{ hushwire_alertmanager | default(true) | string | lower != 'false' }}"

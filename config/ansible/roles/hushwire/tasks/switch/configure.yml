@@ -7,10 +7,18 @@
   environment:
     # Where hushwire looks for private.key.
     CREDENTIALS_DIRECTORY: /etc/hushwire
+  register: _hushwire_check
   changed_when: false
+  failed_when: false
   check_mode: false
   any_errors_fatal: true
   when: _hushwire_is_there
+
+- name: Stop at a refusal
+  ansible.builtin.fail:
+    msg: "{{ _hushwire_refusal }}"
+  any_errors_fatal: true
+  when: _hushwire_check.rc | default(0) != 0
 
 - name: Write the configuration
   ansible.builtin.template:
