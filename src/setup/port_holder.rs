@@ -45,12 +45,15 @@ impl PortHolder {
         is_proxy(self.process)
     }
 
-    pub(crate) fn message(&self) -> String {
+    /// Says which process listens on which address.
+    pub(crate) fn describe(&self) -> String {
         let Self { process, address } = self;
         let unit = process.unit().map(|unit| format!(", {unit}")).unwrap_or_default();
-        let detail =
-            &format!("{} (PID {}{unit}) listens on {address}", process.name(), process.pid);
-        Cause::PortInUse.message(Context { detail, ..Context::default() })
+        format!("{} (PID {}{unit}) listens on {address}", process.name(), process.pid)
+    }
+
+    pub(crate) fn message(&self) -> String {
+        Cause::PortInUse.message(Context { detail: &self.describe(), ..Context::default() })
     }
 
     pub(crate) fn fix(&self) -> String {

@@ -86,6 +86,13 @@ impl Section<'_> {
                 containers::candidates_hint(self.facts, &self.seen.containers),
             ),
         };
+        let failure = match &self.seen.alertmanager.api_port_holder {
+            Some(holder) => failure.with_prefix(&format!(
+                "{holder}, and Alertmanager exits if the port of its API is taken: free that port, or \
+                 choose another one with --web.listen-address. Otherwise, "
+            )),
+            None => failure,
+        };
         match next_step {
             Some(NextStep::Member(step)) => failure.with_fix(step),
             Some(NextStep::Guess(guess)) => failure.with_footnote(Some(guess.clone())),

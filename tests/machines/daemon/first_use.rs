@@ -404,3 +404,16 @@ fn strict_is_refused_beside_a_live_cluster_until_a_file_has_been_in_service() {
     tunnels[0].write_config(&strict);
     assert_says(&assert_passes(&tunnels[0].hushwire("check", &[])), problem);
 }
+
+#[test]
+fn doctor_names_the_program_that_has_the_api_port_of_a_missing_member() {
+    let lab = Lab::new(1);
+    let tunnels = Tunnel::start_all(&lab, &Identity::all(1, Family::V4, &[Family::V4]));
+    let advice = "Alertmanager exits if the port of its API is taken";
+    assert!(!tunnels[0].said("doctor").contains(advice));
+
+    let _kafka = lab.machine(1).listen("0.0.0.0:9093").expect("the port is free");
+    let said = tunnels[0].said("doctor");
+    assert_says(&said, &format!("(PID {}", std::process::id()));
+    assert_says(&said, &format!("listens on 0.0.0.0:9093, and {advice}"));
+}
