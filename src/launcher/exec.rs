@@ -19,6 +19,7 @@ use rustix::process::Signal;
 use super::handover::plan::Plan;
 use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
+use super::relay::Manager;
 use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
 use super::{container_hints, leave_opt_out, timers};
@@ -53,6 +54,7 @@ pub(crate) struct Launcher {
     pub(crate) adds_timers: bool,
     /// True if systemd has passed sockets, as for `--web.systemd-socket`.
     pub(crate) is_socket_activated: bool,
+    pub(crate) manager: Manager,
 }
 
 impl Launcher {
@@ -162,7 +164,7 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, None, None, signals, || self.has_overlay())
+        supervisor::run(&mut command, None, None, &self.manager, signals, || self.has_overlay())
     }
 
     /// Starts Alertmanager on the overlay, at a step of a migration, or alone.
@@ -198,7 +200,8 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, membership, handover, signals, || self.is_overlay_ready())
+        let is_ready = || self.is_overlay_ready();
+        supervisor::run(&mut command, membership, handover, &self.manager, signals, is_ready)
     }
 
     /// Returns `None` outside a StatefulSet, and in a migration, which keeps the pods in one

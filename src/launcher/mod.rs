@@ -3,6 +3,7 @@
 //!
 //! - [`exec`]: runs Alertmanager on the overlay, or alone until the overlay is up
 //! - [`supervisor`]: stays as Alertmanager's parent, to restart it when the overlay is up
+//! - [`relay`]: passes the child's notifications on to systemd
 //! - [`handover`]: carries the state between Kubernetes pods with and without hushwire
 //! - [`log`]: writes the messages of the launcher and the supervisor
 //! - [`container_hints`]: what a container's setup lacks
@@ -19,6 +20,7 @@ pub(crate) mod leave_opt_out;
 pub(crate) mod log;
 mod migration_guard;
 mod patterns;
+pub(crate) mod relay;
 pub(crate) mod supervisor;
 pub(crate) mod timers;
 pub(crate) mod wrapper;

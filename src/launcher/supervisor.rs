@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::handover::Handover;
 use super::handover::plan::Plan;
 use super::log::{log, warn};
+use super::relay::{Manager, Relay};
 use crate::alertmanager::membership::Membership;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::rehearsal;
@@ -48,18 +49,22 @@ pub(super) fn run(
     command: &mut Command,
     initial_membership: Option<&Membership>,
     handover: Option<Plan>,
+    manager: &Manager,
     signals: &Blocked,
     is_ready: impl Fn() -> bool,
 ) -> io::Result<()> {
+    let relay = Relay::prepare(manager, command);
     let child = kill_on_parent_exit(command).spawn()?;
+    let relay = relay.map(|relay| relay.start(Process { pid: child.id() }));
     let handover = handover.map(Handover::start);
     let mut member =
-        ChildMember { child, signals, handover, is_stopping: false, failed_rehearsal: None };
+        ChildMember { child, signals, handover, relay, is_stopping: false, failed_rehearsal: None };
 
     let mut needs_restart = true;
     loop {
         let interval = if needs_restart { POLL_INTERVAL } else { IDLE_INTERVAL };
         if let Some(status) = member.wait(interval)? {
+            drop(member.relay);
             signals::exit_like(status);
         }
 
@@ -76,6 +81,7 @@ struct ChildMember<'a> {
     child: Child,
     signals: &'a Blocked,
     handover: Option<Handover>,
+    relay: Option<Relay>,
     /// True once the launcher itself has been told to stop.
     is_stopping: bool,
     /// The most recent rehearsal that failed.
@@ -138,12 +144,15 @@ impl ChildMember<'_> {
     /// returning.
     fn stop_for_restart(mut self) -> io::Result<()> {
         log("the overlay is up: restarting Alertmanager");
-        stop_descendant(self.process());
+        self.cover_restart();
+        self.stop_descendant();
         kill_process(Pid::from_child(&self.child), Signal::TERM)?;
 
         let since = Instant::now();
         loop {
-            match self.wait(POLL_INTERVAL)? {
+            let status = self.wait(POLL_INTERVAL)?;
+            self.cover_restart();
+            match status {
                 Some(status) if self.is_stopping => signals::exit_like(status),
                 Some(_) => return Ok(()),
                 None if since.elapsed() > STOP_TIMEOUT => self.child.kill()?,
@@ -152,23 +161,29 @@ impl ChildMember<'_> {
         }
     }
 
+    /// Stops an Alertmanager that a wrapper has started as its child. If we signalled only the
+    /// wrapper, a shell would exit and leave Alertmanager running on its ports.
+    fn stop_descendant(&self) {
+        let wrapper = self.process();
+        let Some(process) = wrapper.find_alertmanager().filter(|found| *found != wrapper) else {
+            return;
+        };
+        let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
+
+        let since = Instant::now();
+        // Ignore errors: Alertmanager may have exited already, and the wait below has a timeout.
+        let _ = kill_process(pid, Signal::TERM);
+        while process.is_running() && since.elapsed() < STOP_TIMEOUT {
+            self.cover_restart();
+            sleep(EXIT_POLL_INTERVAL);
+        }
+    }
+
+    fn cover_restart(&self) {
+        self.relay.iter().for_each(Relay::cover_restart);
+    }
+
     fn process(&self) -> Process {
         Process { pid: self.child.id() }
-    }
-}
-
-/// Stops an Alertmanager that a wrapper has started as its child. If we signalled only the wrapper,
-/// a shell would exit and leave Alertmanager running on its ports.
-fn stop_descendant(wrapper: Process) {
-    let Some(process) = wrapper.find_alertmanager().filter(|found| *found != wrapper) else {
-        return;
-    };
-    let Some(pid) = Pid::from_raw(process.pid.cast_signed()) else { return };
-
-    let since = Instant::now();
-    // Ignore errors: Alertmanager may have exited already, and the wait below has a timeout.
-    let _ = kill_process(pid, Signal::TERM);
-    while process.is_running() && since.elapsed() < STOP_TIMEOUT {
-        sleep(EXIT_POLL_INTERVAL);
     }
 }

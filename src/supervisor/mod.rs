@@ -29,6 +29,7 @@ use rustix::process::{
 use crate::alertmanager::observe::discover::Process;
 use crate::deployment::Deployment;
 use crate::launcher::log::warn;
+use crate::launcher::relay::{Manager, Relay};
 use crate::launcher::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::spawn;
@@ -60,6 +61,7 @@ pub(crate) fn run(
     mut up: Command,
     mut launcher: Command,
     lock: &Path,
+    manager: &Manager,
     deployment: &Deployment,
 ) -> io::Result<Infallible> {
     spawn::keep_exit_statuses();
@@ -69,10 +71,14 @@ pub(crate) fn run(
     // blocked, so an early SIGHUP cannot kill it.
     spawn::supervise(Blocked::new(RARE_SIGNALS)?.unblock_in(&mut launcher));
 
-    let member = Pid::from_child(&launcher.spawn()?);
+    let relay = Relay::prepare(manager, &mut launcher);
+    let child = launcher.spawn()?;
+    let relay = relay.map(|relay| relay.start(Process { pid: child.id() }));
+    let member = Pid::from_child(&child);
     let mut supervisor =
         Supervisor { signals, member, tunnel: Tunnel::new(up, lock), is_stopping: false };
     let status = supervisor.wait_for_member();
+    drop(relay);
     supervisor.stop_rest_of_group();
     supervisor.stop_tunnel();
     // On a host, leave the other children running: the caller is responsible for them.

@@ -19,6 +19,7 @@ use crate::cli::{ConfigFile, seconds};
 use crate::daemon::LastKnownGood;
 use crate::deployment::Deployment;
 use crate::launcher::exec::Launcher;
+use crate::launcher::relay::Manager;
 use crate::launcher::wrapper::{CommandEnvironment, Invocation};
 use crate::sys::file;
 use crate::text::shell;
@@ -140,6 +141,7 @@ pub(super) fn run(
         replaces_peer_name: arguments.replace_peer_name,
         adds_timers: !arguments.no_timers,
         is_socket_activated: environment.service.listen_pid == Some(std::process::id().to_string()),
+        manager: manager(environment),
     };
 
     if arguments.dry_run {
@@ -162,6 +164,15 @@ pub(super) fn run(
         error
     };
     Err(Failure::failed(format_args!("cannot run {}: {error}", shell::line(&[launcher.program()]))))
+}
+
+/// Returns the service manager that expects this process's notifications, if any.
+pub(super) fn manager(environment: &Environment) -> Manager {
+    let service = &environment.service;
+    Manager {
+        socket: service.notify_socket.clone(),
+        watches_us: service.watchdog_pid == Some(std::process::id().to_string()),
+    }
 }
 
 pub(super) fn install_launcher(

@@ -102,8 +102,8 @@ pub(super) fn run(
     }
     let directory = arguments.state_directory.as_ref().or(environment.state_directory.as_ref());
     let state = LastKnownGood::of(arguments.daemon.file.path(), directory.map(Path::new));
-    let Err(error) =
-        supervisor::run(arguments.up(), launcher, &state.path().with_extension("lock"), deployment);
+    let (lock, manager) = (state.path().with_extension("lock"), super::exec::manager(environment));
+    let Err(error) = supervisor::run(arguments.up(), launcher, &lock, &manager, deployment);
     Err(launch_failure(&error))
 }
 
