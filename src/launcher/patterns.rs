@@ -28,7 +28,7 @@ pub(super) fn files_read<'a>(
     directories: &[PathBuf],
 ) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for (index, command) in commands(line).enumerate().filter(|(_, text)| text.contains("/*")) {
+    for (index, command) in commands(line).enumerate().filter(|(_, text)| text.contains('*')) {
         let rest = commands(line).skip(index + 1).chain(following.clone().flat_map(commands));
         let uses: Vec<_> = match loop_variable(command) {
             Some(name) => loop_body(rest.clone())
@@ -101,20 +101,29 @@ fn has_output(command: &str) -> bool {
 /// Returns the files that a word matches, if it is a pattern.
 fn matching(word: &str, directories: &[PathBuf]) -> Vec<PathBuf> {
     let word = word.replace(['"', '\''], "");
-    let Some((directory, suffix)) = word.trim_end_matches([')', '`']).split_once("/*") else {
+    let Some((directory, name)) = word.trim_end_matches([')', '`']).rsplit_once('/') else {
+        return Vec::new();
+    };
+    let (Some((prefix, _)), Some((_, suffix))) = (name.split_once('*'), name.rsplit_once('*'))
+    else {
         return Vec::new();
     };
     let below = match directory.rsplit_once('$') {
-        Some((_, variable)) => variable.split_once('/').unwrap_or_default().1,
+        Some((_, variable)) => {
+            // Braces may hold a slash, as in `${0%/*}`.
+            let rest = variable.rsplit('}').next().unwrap_or_default();
+            rest.split_once('/').unwrap_or_default().1
+        }
         None => directory,
     };
 
     // Joining an absolute path yields that path.
     let searched: BTreeSet<_> = directories.iter().map(|parent| parent.join(below)).collect();
     let entries = searched.iter().flat_map(fs::read_dir).flatten().flatten();
+    let is_match = |name: &str| name.starts_with(prefix) && name.ends_with(suffix);
     entries
+        .filter(|entry| is_match(&entry.file_name().to_string_lossy()))
         .map(|entry| entry.path())
-        .filter(|path| path.to_string_lossy().ends_with(suffix))
         .collect()
 }
 
@@ -140,6 +149,8 @@ mod tests {
             ("for f in $D/*.env; do A=$(sed 's/#.*//;/^$/d' $f); done", "a.env"),
             ("cat $D/*.env >$t\n. $t", "a.env"),
             ("for f in $D/*.yml; do . $f; done", "b.yml"),
+            ("for f in \"${0%/*}\"/*.env; do . $f; done", "a.env"),
+            ("for f in $D/b*; do . $f; done", "b.yml"),
             ("for f in $D/*.yml; do ls $f; done\nfor f in $D/*.env; do . $f; done", "a.env"),
             ("for f in $D/*.yml; do yq . $f; cat $f; done\n. $SETTINGS", ""),
             ("for f in $D/*; do sed s/A/b/ $f >/run/${f##*/}; done", ""),

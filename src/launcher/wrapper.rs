@@ -4,8 +4,7 @@
 //!
 //! A script's behaviour cannot be predicted, and Alertmanager refuses a repeated flag. So a flag
 //! counts as set if the wrapper's code mentions it anywhere, and the launcher adds no timer flags
-//! to a script. When the hushwire binary is missing, `systemd/launch.sh` searches the same text,
-//! except for files that only a pattern or another directory's variable names.
+//! to a script. When the hushwire binary is missing, `systemd/launch.sh` makes a similar search.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -369,7 +368,9 @@ impl Line {
 
     /// Returns the directories that this line names by an absolute path.
     fn directories(&self) -> impl Iterator<Item = PathBuf> {
-        tokens(&self.text).map(PathBuf::from).filter(|path| path.is_absolute() && path.is_dir())
+        // A token begins with a dash in `${DIR:-/etc/am}`.
+        let paths = tokens(&self.text).map(|token| PathBuf::from(token.trim_start_matches('-')));
+        paths.filter(|path| path.is_absolute() && path.is_dir())
     }
 
     /// Returns the line up to its first `>`: an output file may hold the flags of the last start.

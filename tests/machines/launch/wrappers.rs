@@ -24,6 +24,15 @@ fn script(scratch: &Scratch, text: &str) -> String {
     path.display().to_string()
 }
 
+/// Installs the launch script, with the record of a detached unit named `unit`.
+fn detached_launch_script(machine: &Machine, scratch: &Scratch) -> String {
+    let launch = scratch.path().join("launch").display().to_string();
+    let text = fs::read_to_string(LAUNCH).expect("cannot read a file");
+    fs::write(&launch, text.replace("/etc/systemd/hushwire", "/run")).expect("cannot write a file");
+    machine.run("sh", &["-c", "echo mode=alone >/run/unit"]);
+    launch
+}
+
 fn owned(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
@@ -60,8 +69,8 @@ fn prefix_keeps_alertmanager_on_the_overlay() {
 }
 
 /// Wrappers that give Alertmanager a listen address, each with the place that names it. `$ARGS` and
-/// the file `flags` have that flag, and the script `inner` adds it.
-const LISTENING: [(&str, &str); 14] = [
+/// the files `flags` and `conf.d/10-gossip.env` have that flag, and the script `inner` adds it.
+const LISTENING: [(&str, &str); 21] = [
     (": \"$(: \"a # b\")\"; exec \"$@\" --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
     ("exec \"$@\" ` # gossip` --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
     ("exec \"$@\" ${NONE%% #*} --cluster.listen-address=127.0.0.1:9094", "start, line 2"),
@@ -85,6 +94,16 @@ const LISTENING: [(&str, &str); 14] = [
     ("exec \"$@\" $(cat \"$(dirname \"$0\")/flags\")", "flags, line 1"),
     (". \"${0%/*}/inner\"", "inner, line 2"),
     ("exec \"${0%/*}/inner\" \"$@\"", "inner, line 2"),
+    ("for f in HERE/conf.d/*.env; do . $f; done\nexec \"$@\" $X", "gossip.env, line 1"),
+    ("for f in \"${0%/*}\"/conf.d/10-*; do . $f; done\nexec \"$@\" $X", "gossip.env, line 1"),
+    (
+        "D=HERE/conf.d\nfor f in $D/*.env\ndo\n  . \"$f\"\ndone\nexec \"$@\" $X",
+        "gossip.env, line 1",
+    ),
+    ("cd / 2>&-; for f in HERE/conf.d/*.env; do . $f; done; exec \"$@\" $X", "gossip.env, line 1"),
+    ("D=${D:-HERE/conf.d}; for f in $D/*.env; do . $f; done; exec \"$@\" $X", "gossip.env, line 1"),
+    ("eval \"$(cat HERE/conf.d/*.env)\"\nexec \"$@\" $X", "gossip.env, line 1"),
+    ("D=HERE/conf.d\n. \"${D}/10-gossip.env\"\nexec \"$@\" $X", "gossip.env, line 1"),
 ];
 
 /// Both the launcher and the launch script of a detached unit would add a second one.
@@ -95,12 +114,12 @@ fn wrapper_that_names_a_listen_address_in_its_code_gets_no_flag() {
     let tunnels = Tunnel::start_all(&lab, &Identity::all(2, Family::V4, &[Family::V4]));
     let (machine, directory) = (lab.machine(1), scratch.path());
     fs::write(directory.join("flags"), FLAG).expect("cannot write a file");
+    fs::create_dir(directory.join("conf.d")).expect("cannot make a directory");
+    fs::write(directory.join("conf.d/10-gossip.env"), format!("X={FLAG}"))
+        .expect("cannot write a file");
     let inner = script(&scratch, &format!("exec \"$@\" {FLAG}"));
     fs::rename(inner, directory.join("inner")).expect("cannot rename a file");
-    let launch = directory.join("launch").display().to_string();
-    let text = fs::read_to_string(LAUNCH).expect("cannot read a file");
-    fs::write(&launch, text.replace("/etc/systemd/hushwire", "/run")).expect("cannot write a file");
-    machine.run("sh", &["-c", "echo mode=alone >/run/unit"]);
+    let launch = detached_launch_script(machine, &scratch);
 
     let check = |wrapper: &[&str], place: &str| {
         let start = |launcher: &[String]| {
@@ -117,7 +136,7 @@ fn wrapper_that_names_a_listen_address_in_its_code_gets_no_flag() {
         assert!(log.contains("the cluster flags are unchanged"), "{log}");
     };
     for (text, place) in LISTENING {
-        check(&[&script(&scratch, text)], place);
+        check(&[&script(&scratch, &text.replace("HERE", &directory.to_string_lossy()))], place);
     }
     check(&["bash", "-c", &format!("true; exec \"$@\" {FLAG}"), "-"], "the shell command");
     let perl = directory.join("start.pl").display().to_string();
@@ -136,11 +155,13 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
         ("last.log", format!("Jan 1 00:00:00 {log}")),
         ("large", format!("{FLAG}{}", "\n".repeat(256 << 10))),
         ("settings", format!("A='b' # {FLAG}")),
+        ("start.bak", format!("exec \"$@\" {FLAG}")),
         ("compose.yml", format!("command: [{FLAG}]")),
     ] {
         fs::write(scratch.path().join(name), text).expect("cannot write a file");
     }
 
+    let launch = detached_launch_script(lab.machine(1), &scratch);
     let (directory, mut refused) = (scratch.path().display(), Vec::new());
     for line in [
         format!("  # before hushwire: {FLAG}"),
@@ -150,6 +171,7 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
         format!(". {directory}/settings"),
         format!("wc -l <{directory}/last.log"),
         format!("cat {directory}/large >/dev/null"),
+        format!("for f in {directory}/*.bak; do [ -r $f ] && touch $f; done"),
         format!("for f in {directory}/*.yml; do sed s/A/b/ $f >/dev/null; done"),
     ] {
         let text = format!("{line}\nexec \"$@\"");
@@ -160,8 +182,9 @@ fn text_that_never_runs_keeps_a_wrapper_on_the_overlay() {
             if !String::from_utf8_lossy(&output.stdout).contains("listen-address=10.99.0.1:9094") {
                 refused.push(format!("the launcher: {line}"));
             }
-            let find = [&[LAUNCH, "--find"], &command[..]].concat();
-            if !lab.machine(1).attempt("sh", &find).status.success() {
+            let detached = [&[&launch, "unit"], &command[..], &["--version"]].concat();
+            let output = lab.machine(1).attempt("sh", &detached);
+            if !String::from_utf8_lossy(&output.stderr).contains("runs alone") {
                 refused.push(format!("the launch script: {line}"));
             }
         }
