@@ -22,8 +22,10 @@ services:
     security_opt: ["no-new-privileges:true"]
     devices: [/dev/net/tun]
     tmpfs: ["/var/run/wireguard:mode=700"]
-    # The host's firewall doesn't guard a published port. To restrict the API, see config/docs/security.md.
-    ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
+    # The host's firewall decides who reaches the API. A published port would bypass it.
+    network_mode: host
+    # Rootless Docker and userns-remap need this line instead; see "A network of its own" in config/docs/run/setups.md.
+    #ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
     volumes:
       # Mount the directory: a single mounted file keeps its old content when git or an editor replaces it.
       - ./alertmanager:/etc/alertmanager:ro

@@ -123,10 +123,10 @@ deploys_change() {
   rejoins
 }
 
-# The shipped file for `run` is that of the sidecar with the guide's changes.
+# With its own network, the shipped file for `run` is that of the sidecar with the guide's changes.
 change_to_run() {
   type_pod_block block:sidecar-remove-unit
-  cp config/pod/run.yml "$tree$COMPOSE_FILE"
+  own_network run.yml >"$tree$COMPOSE_FILE"
   { echo services: && sidecar_services; } >"$tree$PROJECT/compose.override.yml"
   type_between_pages "$(guide_block block:sidecar-remove)"
   rm "$tree$PROJECT/compose.override.yml"
