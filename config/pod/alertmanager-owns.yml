@@ -2,8 +2,8 @@
 # the sidecar can stop it or cut it off. After Alertmanager's container restarts, the sidecar exits, and its restart policy
 # moves it to the new namespace.
 #
-# A start of Docker or a new container of Alertmanager can leave the sidecar stopped: alertmanager-sidecar.service and
-# config/docs/run/sidecar.md have the commands for both. Save your configuration as alertmanager/alertmanager.yml
+# A start of Docker or a new container of Alertmanager can leave the sidecar stopped, so it needs
+# alertmanager-sidecar.service; see config/docs/run/sidecar.md. Save your configuration as alertmanager/alertmanager.yml
 # beside this file.
 #
 # At the first start, Alertmanager's log may say that hushwire.toml cannot be read. That is harmless: the launcher gets its

@@ -33,7 +33,8 @@ sidecar_new_cluster() {
   restart docker
   sidecar_rejoins
   loads_replaced_config
-  type_in "$(guide_block block:sidecar-deploy)"
+  deploy_is_left_alone
+  update_container
   sidecar_rejoins
   reload_by_signal
   power_off
@@ -45,7 +46,7 @@ sidecar_new_cluster() {
   on_each gets_silence earlier
 
   # The unit leaves a stopped member alone, but Docker's next start brings both containers back.
-  type_in 'docker compose stop -t 30 alertmanager; docker compose stop; ! systemctl start alertmanager-sidecar'
+  type_in 'docker compose stop -t 30 alertmanager; docker compose stop; sleep 20'
   [[ -z $(alertmanager_container) ]] || fail 'the unit has started Alertmanager'
   restart docker
   sidecar_rejoins
@@ -137,6 +138,16 @@ change_to_run() {
 }
 
 # The checks
+
+# The unit must not replace the sidecar that the guide's commands start.
+deploy_is_left_alone() {
+  local sidecar
+  type_in "$(guide_block block:sidecar-deploy)"
+  sidecar=$(on docker ps --quiet --filter name=hushwire)
+  sidecar_rejoins
+  until_true 60 on pgrep --full '^docker wait' || fail 'the unit does not watch the sidecar'
+  [[ $(on docker ps --quiet --filter name=hushwire) == "$sidecar" ]] || fail 'the unit has replaced the sidecar'
+}
 
 # The files keep the image's check, at a longer interval.
 sidecar_is_healthy() {
