@@ -171,7 +171,7 @@ has_rule() {
 # systemd breaks an ordering cycle by deleting a job at random, so a boot would fail only by chance. This machine has
 # every order of ours: the package's, those of `attach`, and the examples'.
 boot_order() {
-  local examples=/usr/share/doc/hushwire/examples
+  local examples=/usr/share/hushwire/examples
   with_attached_debian_member
   succeeds cp --recursive $examples/{alertmanager-netns.service,hushwire.service.d} "$UNITS"
   succeeds cp --recursive --no-target-directory $examples/alertmanager.service.d "$UNITS/$DEBIAN.service.d"
@@ -280,7 +280,7 @@ second_overlay() {
 own_namespace() {
   with_attached_settings
   start_office
-  on sh -ec "cd /usr/share/doc/hushwire/examples
+  on sh -ec "cd /usr/share/hushwire/examples
     cp alertmanager-netns.service $UNITS
     install -D -m 644 -t $UNITS/hushwire.service.d hushwire.service.d/container.conf
     install -D -m 644 -t $UNITS/prometheus-alertmanager.service.d alertmanager.service.d/overlay.conf

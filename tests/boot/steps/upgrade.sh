@@ -39,6 +39,7 @@ upgrade_from_last_release() {
 has_documentation_of() {
   succeeds dpkg-deb --extract "/root/$1.deb" "/root/$1"
   succeeds diff --recursive --no-dereference {"/root/$1",}/usr/share/doc/hushwire
+  if [[ $1 == last ]]; then succeeds test ! -e /usr/share/hushwire; else succeeds diff --recursive {"/root/$1",}/usr/share/hushwire; fi
 }
 
 # changes_version PACKAGE: follows "Upgrade hushwire" on this machine, and then passes a silence to the other.

@@ -123,6 +123,19 @@ fn every_page_is_installed_with_working_links() {
     }
 }
 
+/// Minimal images leave /usr/share/doc out.
+#[test]
+fn examples_are_installed_outside_the_manual() {
+    let tree = Tree::installed();
+    let examples =
+        ["docker/compose.yml", "examples/hushwire.service.d/container.conf", "pod/run.yml"];
+    let linked = examples.map(|name| fs::read(tree.documentation().join(name)).unwrap());
+    fs::remove_dir_all(tree.path().join("usr/share/doc")).unwrap();
+    for (name, text) in examples.iter().zip(linked) {
+        assert_eq!(fs::read(tree.path().join("usr/share/hushwire").join(name)).unwrap(), text);
+    }
+}
+
 #[test]
 fn installer_removes_a_version_that_lacks_some_directories() {
     let tree = Tree::installed();

@@ -41,7 +41,7 @@ DEBIAN_DEFAULTS = Path("/etc/default/prometheus-alertmanager")
 CONFIG = Path("/etc/hushwire/hushwire.toml")
 NETNS = CONFIG.with_suffix(".netns")
 DROP_INS = Path("/etc/systemd/system/hushwire.service.d")
-EXAMPLES = Path("/usr/share/doc/hushwire/examples/hushwire.service.d")
+EXAMPLES = Path("/usr/share/hushwire/examples/hushwire.service.d")
 LAUNCHER = Path("/opt/hushwire/hushwire")
 # Alertmanager's binary, in any directory, and perhaps with a version or a platform in its name.
 BINARY = r"(?!-)[\w./-]*alertmanager(?:[-_.](?:v?\d|linux|bin)[\w.-]*)?"
@@ -529,9 +529,9 @@ class Container(Member):
 
     def set_netns(self) -> None:
         """Makes hushwire put its interface into the container with this name."""
+        self.run("install", "-D", "-m", "644", "-t", str(DROP_INS), str(EXAMPLES / "container.conf"))
         NETNS.write_text(f"docker:{self.name}\n")
         NETNS.chmod(0o644)
-        self.run("install", "-D", "-m", "644", "-t", str(DROP_INS), str(EXAMPLES / "container.conf"))
         self.run("systemctl", "daemon-reload")
         self.run("systemctl", "restart", "hushwire")
         if self.process().pid:
