@@ -36,6 +36,7 @@ pub(crate) struct Additions<'a> {
     /// The anonymous volume that holds Alertmanager's storage, which the next container must mount
     /// by name.
     volume: Option<&'a Mount>,
+    needs_restart_always: bool,
 }
 
 impl<'a> Additions<'a> {
@@ -60,7 +61,15 @@ impl<'a> Additions<'a> {
             container.anonymous_volume(&storage).or(inherited).filter(|_| outlives_container);
 
         let command = container.direct_command().filter(|_| !container.has_launcher());
-        Some(Self { container, launcher, command, missing_directories, volume })
+        let needs_restart_always = container.needs_restart_always();
+        Some(Self {
+            container,
+            launcher,
+            command,
+            missing_directories,
+            volume,
+            needs_restart_always,
+        })
     }
 
     /// Returns the lines for a machine, with their instructions.
@@ -91,6 +100,9 @@ impl<'a> Additions<'a> {
                 shell::quote(&volume.destination)
             );
         }
+        if self.needs_restart_always && self.container.details.has_restart_policy() {
+            text += "Delete the old restart policy.\n";
+        }
         if drops_tls {
             text += &format!("Delete {TLS_CONFIG}, because hushwire encrypts the gossip.\n");
         }
@@ -119,6 +131,9 @@ impl<'a> Additions<'a> {
             text += if flags.is_empty() { "    command: []\n" } else { "    command:\n" };
             text.extend(flags.iter().map(|flag| format!("      - {}\n", yaml(flag))));
         }
+        if self.needs_restart_always {
+            text += "    restart: always\n";
+        }
         if self.container.needs_stop_signal() {
             text += "    stop_signal: SIGTERM\n";
         }
@@ -146,6 +161,9 @@ impl<'a> Additions<'a> {
         let volumes = self.volumes(self.volume.map_or("", |volume| &volume.name));
         let mut options: Vec<_> =
             volumes.iter().map(|volume| format!("--volume {}", shell::quote(volume))).collect();
+        if self.needs_restart_always {
+            options.push("--restart always".to_owned());
+        }
         if self.container.needs_stop_signal() {
             options.push("--stop-signal SIGTERM".to_owned());
         }
@@ -244,6 +262,7 @@ services:
     command:
       - "--storage.path=/alertmanager"
       - "--web.external-url=http://$$x/a b"
+    restart: always
     stop_signal: SIGTERM
     stop_grace_period: 30s
     volumes:
@@ -291,6 +310,29 @@ Delete the lines that publish port 9094.
             });
             let has_option = text.unwrap().contains("    --stop-signal SIGTERM \\\n");
             assert_eq!(has_option, is_added, "{policy}, {signal:?}, {label}");
+        }
+    }
+
+    #[test]
+    fn restart_policy_is_added_where_doctor_would_warn() {
+        const COMPOSE: &str = "com.docker.compose.service";
+        for (policy, label, line) in [
+            ("no", COMPOSE, "    restart: always\n"),
+            ("unless-stopped", COMPOSE, "    restart: always\n"),
+            ("on-failure", "role", "    --restart always \\\n"),
+            ("always", COMPOSE, ""),
+            // A script that we cannot see may restart it.
+            ("no", "role", ""),
+            ("on-failure", "com.docker.swarm.task.id", ""),
+        ] {
+            let text = instructions(|report| {
+                report["HostConfig"]["RestartPolicy"] = json!({"Name": policy});
+                report["Config"]["Labels"] = json!({label: "a"});
+            });
+            let text = text.unwrap();
+            assert!(text.contains(line) && text.contains("always") != line.is_empty(), "{text}");
+            let replaces = !line.is_empty() && policy != "no";
+            assert_eq!(text.contains("Delete the old restart policy"), replaces, "{text}");
         }
     }
 
