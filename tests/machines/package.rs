@@ -191,28 +191,21 @@ fn upgrade_restarts_hushwire_only_if_the_new_version_can_start() {
 }
 
 #[test]
-fn install_leaves_the_reload_of_firewalld_to_the_operator() {
+fn install_prints_a_runtime_rule_for_firewalld() {
     let root = Root::new();
     fs::create_dir_all(root.path("run/systemd/system")).unwrap();
     let answers =
         "case $1 in --state) ;; --info-zone=*) test -e /run/zone ;; *) : >/run/changed ;; esac";
     root.program("firewall-cmd", answers);
-    // Only the root's programs count as installed, whatever this machine has.
-    let script = format!(
-        "command() {{ test -e \"$ROOT/bin/$2\"; }}\n{}",
-        include_str!("../../config/debian/postinst")
-    );
+    let script = include_str!("../../config/debian/postinst");
     let install = || {
-        let output = root.run(&script, &["configure"]);
+        let output = root.run(script, &["configure"]);
         assert!(output.status.success() && !root.path("run/changed").exists(), "{output:?}");
         let said = String::from_utf8(output.stderr).unwrap();
         said.lines().filter(|line| line.contains("firewall")).collect::<String>()
     };
-    let start = "hushwire: firewalld has not loaded hush0's zone. Only an Alertmanager on the host's \
-        network needs it; for that, run `firewall-cmd --reload";
-    assert_eq!(install(), format!("{start}`."));
-    root.program("podman", ": >/run/changed");
-    assert_eq!(install(), format!("{start} && podman network reload --all`."));
+    let said = install();
+    assert!(said.ends_with(" firewall-cmd --zone=trusted --change-interface=hush0"), "{said}");
     root.write("run/zone", "");
     assert_eq!(install(), "");
 }

@@ -33,9 +33,9 @@ pub(crate) enum Tool {
     Ufw {
         has_deny_rules: bool,
     },
-    /// A reload of firewalld discards the rules of podman's networks.
+    /// Only a reload loads the zone that our package installs.
     Firewalld {
-        has_podman: bool,
+        has_our_zone: bool,
     },
     /// The command, such as `iptables` or `ip6tables-legacy`.
     Iptables(String),

@@ -1,6 +1,8 @@
 //! The advice for a host firewall that drops gossip. The advice must fix both TCP and UDP in one
 //! go, and must open no more than gossip needs.
 
+use std::net::IpAddr;
+
 use super::check::Check;
 use crate::doctor::facts::Facts;
 use crate::doctor::facts::firewall::{Firewall, Firewalls, Tool};
@@ -91,6 +93,8 @@ struct AllowedTraffic<'a> {
     interface: &'a str,
     /// The gossip port; `None` to allow the whole interface, which is safe with `[filter]`.
     port: Option<u16>,
+    /// This machine's overlay address and gossip port, unless `[filter]` restricts the traffic.
+    unfiltered: Option<(IpAddr, u16)>,
 }
 
 impl<'a> AllowedTraffic<'a> {
@@ -98,7 +102,13 @@ impl<'a> AllowedTraffic<'a> {
         let has_filter = status.interface.filter.is_some()
             || status.peers.iter().all(|peer| peer.allow.is_some());
         let port = facts.config.as_ref().map(|config| config.gossip_port()).filter(|_| !has_filter);
-        Self { direction, interface: &status.interface.name, port }
+        let mut filters =
+            status.peers.iter().flat_map(|peer| &peer.allow).chain(&status.interface.filter);
+        let is_open = !has_filter || filters.any(|rules| rules.iter().any(|rule| rule == "all"));
+        let config = facts.config.as_ref().filter(|_| is_open);
+        let unfiltered =
+            config.and_then(|config| Some((config.own_address()?, config.gossip_port())));
+        Self { direction, interface: &status.interface.name, port, unfiltered }
     }
 
     fn describe(&self) -> String {
@@ -106,15 +116,11 @@ impl<'a> AllowedTraffic<'a> {
         self.port.map_or(interface.to_owned(), |port| format!("port {port} on {interface}"))
     }
 
-    fn rule(&self, tool: &Tool) -> String {
-        tool.rule(self.direction, self.interface, self.port)
-    }
-
     /// Returns a sentence and the lines to copy for each firewall. `place` names the machines.
     fn advice(&self, firewalls: &[Firewall], place: &str) -> String {
         let steps = tools(firewalls).map(|tool| {
             let placement = tool.placement(self.direction);
-            format!("allow {} {place}{placement}:\n{}", self.describe(), self.rule(tool))
+            format!("allow {} {place}{placement}:\n{}", self.describe(), tool.rule(self))
         });
         steps.collect::<Vec<_>>().join("\nAlso ")
     }
@@ -156,18 +162,14 @@ fn address_rule_fix(
 impl Tool {
     /// Returns the lines that let the interface's packets pass. Without a port, they open the whole
     /// interface, which is safe only if `[filter]` lets nothing else through.
-    fn rule(&self, direction: Direction, interface: &str, port: Option<u16>) -> String {
+    fn rule(&self, traffic: &AllowedTraffic<'_>) -> String {
+        let AllowedTraffic { direction, interface, port, .. } = *traffic;
         let is_in = direction == Direction::In;
         match self {
             Self::Ufw { has_deny_rules } => {
                 ufw_commands(&ufw_rule(direction, interface, port), *has_deny_rules).join("\n")
             }
-            // The firewalld zone that our package ships allows only gossip and ping.
-            Self::Firewalld { has_podman } => {
-                let add = "firewall-cmd --permanent --zone=hushwire --change-interface";
-                let podman = if *has_podman { "\npodman network reload --all" } else { "" };
-                format!("{add}={interface}\nfirewall-cmd --reload{podman}")
-            }
+            Self::Firewalld { has_our_zone } => firewalld_commands(traffic, *has_our_zone),
             Self::Iptables(command) => {
                 let chain = if is_in { "INPUT -i" } else { "OUTPUT -o" };
                 let insert = format!("{command} -I {chain} {interface}");
@@ -205,6 +207,29 @@ impl Tool {
             Self::Nftables => format!(", first in the {} chain of nftables", direction.hook()),
         }
     }
+}
+
+/// Returns commands that need no reload, which would close the ports that others have opened at
+/// runtime. Our zone allows only gossip and ping; until it is loaded, runtime rules stand in for it.
+fn firewalld_commands(traffic: &AllowedTraffic<'_>, has_our_zone: bool) -> String {
+    let assign =
+        |options| format!("firewall-cmd {options} --change-interface={}", traffic.interface);
+    let runtime = match traffic.unfiltered {
+        _ if has_our_zone => assign("--zone=hushwire"),
+        None => assign("--zone=trusted"),
+        // hushwire's table closes this address on all other interfaces.
+        Some((address, port)) => {
+            let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+            let allow = |protocol| {
+                format!(
+                    "firewall-cmd --add-rich-rule='rule family={family} destination \
+                     address={address} port port={port} protocol={protocol} accept'"
+                )
+            };
+            ["tcp", "udp"].map(allow).join("\n")
+        }
+    };
+    format!("{runtime}\n{}", assign("--permanent --zone=hushwire"))
 }
 
 fn ufw_rule(direction: Direction, interface: &str, port: Option<u16>) -> String {
@@ -248,12 +273,13 @@ mod tests {
                 "\nufw delete allow in on hush0\nufw prepend allow in on hush0\n",
             ),
             (
-                Tool::Firewalld { has_podman: false },
-                "--zone=hushwire --change-interface=hush0\nfirewall-cmd --reload\n(",
+                Tool::Firewalld { has_our_zone: true },
+                "\nfirewall-cmd --zone=hushwire --change-interface=hush0\n\
+                 firewall-cmd --permanent --zone=hushwire --change-interface=hush0\n(",
             ),
             (
-                Tool::Firewalld { has_podman: true },
-                "\nfirewall-cmd --reload\npodman network reload --all\n",
+                Tool::Firewalld { has_our_zone: false },
+                "\nfirewall-cmd --zone=trusted --change-interface=hush0\nfirewall-cmd --permanent",
             ),
             (
                 Tool::Iptables("iptables-legacy".into()),
@@ -269,6 +295,17 @@ mod tests {
     fn only_the_gossip_port_is_opened_without_a_filter() {
         behind(Tool::Nftables, |scene| scene.status().interface.filter = None)
             .says("th dport 9094 accept");
+    }
+
+    #[test]
+    fn firewalld_trusts_only_an_interface_with_a_filter() {
+        for filter in [None, Some(vec!["all".to_owned()])] {
+            behind(Tool::Firewalld { has_our_zone: false }, |scene| {
+                scene.status().interface.filter = filter;
+            })
+            .says("destination address=10.99.0.1 port port=9094 protocol=udp accept'\n")
+            .omits("trusted");
+        }
     }
 
     #[test]

@@ -122,7 +122,9 @@ fn front_end(direction: Direction) -> Option<Tool> {
     // firewalld's zones do not filter outbound packets.
     let is_active =
         direction == Direction::In && command::run("firewall-cmd", &["--state"]).is_ok();
-    is_active.then(|| Tool::Firewalld { has_podman: !output("podman", &["--version"]).is_empty() })
+    is_active.then(|| Tool::Firewalld {
+        has_our_zone: command::run("firewall-cmd", &["--info-zone=hushwire"]).is_ok(),
+    })
 }
 
 /// Returns the firewall in a listing of iptables-save. Only INPUT or OUTPUT and the chains that it

@@ -14,7 +14,7 @@ host_firewalls() {
   on ufw disable >/dev/null
   on systemctl start firewalld || fail 'firewalld does not start'
   add_rules_of_guide firewalld
-  succeeds sh -ec "$(guide_block block:firewalld-reload)"
+  succeeds sh -ec "$(guide_block block:firewalld-hush0)"
   host_firewall firewalld firewall-cmd --zone=hushwire --remove-interface=hush0+
   on systemctl stop firewalld
   # doctor's command has made firewalld save a copy of the zone, which is the operator's.
@@ -30,10 +30,11 @@ install_under_firewalld() {
   succeeds "${rule[@]/query/add}"
   add_rules_of_guide firewalld
   install_package
-  on "${rule[@]}" >/dev/null || fail 'the guide or the install has discarded a runtime rule'
   said "firewalld has not loaded hush0's zone"
-  succeeds sh -ec "$(grep firewalld "$work/said" | cut -d '`' -f 2)"
+  succeeds sh -ec "$(grep '^ *firewall-cmd' "$work/said")"
   with_debian_member
+  on "${rule[@]}" >/dev/null || fail 'the guide or the install has discarded a runtime rule'
+  succeeds firewall-cmd --reload
   install_package
   has_not_said firewalld
 }
