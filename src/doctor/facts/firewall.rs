@@ -37,6 +37,8 @@ pub(crate) enum Tool {
     Firewalld {
         has_our_zone: bool,
     },
+    /// `firewall-cmd` has timed out.
+    SilentFirewalld,
     /// The command, such as `iptables` or `ip6tables-legacy`.
     Iptables(String),
     Nftables,

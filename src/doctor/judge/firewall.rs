@@ -170,6 +170,7 @@ impl Tool {
                 ufw_commands(&ufw_rule(direction, interface, port), *has_deny_rules).join("\n")
             }
             Self::Firewalld { has_our_zone } => firewalld_commands(traffic, *has_our_zone),
+            Self::SilentFirewalld => "systemctl status firewalld".to_owned(),
             Self::Iptables(command) => {
                 let chain = if is_in { "INPUT -i" } else { "OUTPUT -o" };
                 let insert = format!("{command} -I {chain} {interface}");
@@ -194,7 +195,9 @@ impl Tool {
             Self::Iptables(command) => {
                 format!("{command} -I OUTPUT -p udp --dport {port} -j ACCEPT")
             }
-            Self::Firewalld { .. } | Self::Nftables => format!("udp dport {port} accept"),
+            Self::Firewalld { .. } | Self::SilentFirewalld | Self::Nftables => {
+                format!("udp dport {port} accept")
+            }
         }
     }
 
@@ -203,6 +206,10 @@ impl Tool {
     fn placement(&self, direction: Direction) -> String {
         match self {
             Self::Ufw { .. } | Self::Firewalld { .. } => String::new(),
+            Self::SilentFirewalld => {
+                ". firewalld did not answer, so check it, and run doctor again for the rule"
+                    .to_owned()
+            }
             Self::Iptables(_) => ", and save your rules so that this survives a reboot".to_owned(),
             Self::Nftables => format!(", first in the {} chain of nftables", direction.hook()),
         }
@@ -210,7 +217,7 @@ impl Tool {
 }
 
 /// Returns commands that need no reload, which would close the ports that others have opened at
-/// runtime. Our zone allows only gossip and ping; until it is loaded, runtime rules stand in for it.
+/// runtime. Our zone allows only gossip and ping; until it is loaded, runtime rules replace it.
 fn firewalld_commands(traffic: &AllowedTraffic<'_>, has_our_zone: bool) -> String {
     let assign =
         |options| format!("firewall-cmd {options} --change-interface={}", traffic.interface);
@@ -285,6 +292,7 @@ mod tests {
                 Tool::Iptables("iptables-legacy".into()),
                 "\niptables-legacy -I INPUT -i hush0 -j ACCEPT",
             ),
+            (Tool::SilentFirewalld, "firewalld did not answer"),
             (Tool::Nftables, "first in the input chain of nftables:\niifname \"hush0\" accept"),
         ] {
             behind(tool, |_| ()).fails(Cause::IngressFirewall, rule);

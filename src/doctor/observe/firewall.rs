@@ -1,5 +1,6 @@
 //! Finds the tools that hold a host's firewall rules, and lists those rules.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -120,11 +121,20 @@ fn front_end(direction: Direction) -> Option<Tool> {
     }
 
     // firewalld's zones do not filter outbound packets.
-    let is_active =
-        direction == Direction::In && command::run("firewall-cmd", &["--state"]).is_ok();
-    is_active.then(|| Tool::Firewalld {
-        has_our_zone: command::run("firewall-cmd", &["--info-zone=hushwire"]).is_ok(),
-    })
+    if direction == Direction::Out {
+        return None;
+    }
+    let ask =
+        |option| command::output("firewall-cmd", &[option]).map(|output| output.status.success());
+    let zone = match ask("--state") {
+        Ok(false) => return None,
+        state => state.and_then(|_| ask("--info-zone=hushwire")),
+    };
+    match zone {
+        Ok(has_our_zone) => Some(Tool::Firewalld { has_our_zone }),
+        Err(error) if error.kind() == ErrorKind::TimedOut => Some(Tool::SilentFirewalld),
+        Err(_) => None,
+    }
 }
 
 /// Returns the firewall in a listing of iptables-save. Only INPUT or OUTPUT and the chains that it
