@@ -51,9 +51,13 @@ pub(super) fn checks(
         Ok(api) => api,
         Err(reason) => {
             let members = if member.member_list.is_none() { ", members" } else { "" };
-            let skipped = Check::skipped(format!(
+            let message = format!(
                 "routes, receivers, alerts{members} and version not checked: its API {reason}"
-            ));
+            );
+            if listening.is_password_wrong {
+                return vec![Check::warning(Cause::WrongPassword, &message)];
+            }
+            let skipped = Check::skipped(message);
             // In a pod, that directory is the chart's ConfigMap.
             let is_pod = matches!(deployment, Deployment::Pod(_));
             return vec![match listening.missing_password_file.filter(|_| !is_pod) {

@@ -542,6 +542,10 @@ causes! {
         fix: "this ends by itself: within 10 minutes with the launcher's timers, else after --cluster.reconnect-timeout, \
             which is 6 hours by default",
     }
+    WrongPassword = "wrong_password", Identified, "Wrong password" {
+        message: "{detail}",
+        fix: "correct that file. It has one line, USER:PASSWORD, with the password and not its hash",
+    }
     NoOtherMember = "no_other_member", Identified, "Running alone" {
         message: "it runs alone, and lists no other member",
         fix: "until one joins, it notifies of every alert that it receives",

@@ -54,7 +54,7 @@ fn doctor_names_the_file_until_it_has_the_password() {
     assert_says(&text, &format!("its API requires a password save USER:PASSWORD in {PATH}"));
 
     create_file(machine, "sre:a-wrong-one");
-    let text = diagnosed(&tunnels[0], "a wrong password", UNCHECKED);
+    let text = warned(&tunnels[0], &["Wrong password"]);
     assert_says(&text, &format!("its API refuses the user and the password in {PATH}"));
     assert!(!text.contains("a-wrong-one"), "{text}");
 
