@@ -12,7 +12,7 @@ use crate::alertmanager::flags::{START_DELAY, parse_duration};
 use crate::alertmanager::observe::api::Labels;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
-use crate::doctor::facts::alertmanager::{Listening, Member, Metrics};
+use crate::doctor::facts::alertmanager::{Api, Listening, Member, Metrics};
 use crate::health::cause::{Cause, Context};
 use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
 use crate::text::{self, duration};
@@ -89,7 +89,7 @@ pub(super) fn checks(
     }
 
     if checks.is_empty() {
-        checks.push(Check::passed(describe_checked(member, listening.age)));
+        checks.push(Check::passed(describe_checked(member, api, listening.age)));
     }
     let hash = api.metrics.as_ref().ok().and_then(|metrics| metrics.config_hash);
     let hash = hash.map(|hash| format!(", configuration hash {hash}")).unwrap_or_default();
@@ -98,10 +98,18 @@ pub(super) fn checks(
 }
 
 /// Lists the causes that [`checks`] has ruled out. It cannot detect other causes of duplicates.
-fn describe_checked(member: &Member, age: Option<Duration>) -> String {
+fn describe_checked(member: &Member, api: &Api, age: Option<Duration>) -> String {
+    // Without a bucket, it has sent nothing yet.
+    let is_timed = api
+        .metrics
+        .as_ref()
+        .is_ok_and(|metrics| metrics.latencies.is_empty() || slow_limit(member, metrics).is_some());
+    let slow = if is_timed { " or slow" } else { "" };
     // Say "stale peer addresses" rather than "failed peers": there may still be failed peers,
     // because each absent member is one.
-    let checked = "it has no short group_interval, stale peer addresses, failed or slow notifications, or replica labels";
+    let checked = format!(
+        "it has no short group_interval, stale peer addresses, failed{slow} notifications, or replica labels"
+    );
     if member.flags.is_none() {
         format!("{checked}; not visible here: {PEER_TIMEOUT}, taken as 15 s, and {START_DELAY}")
     } else if age.is_none() && member.duration(START_DELAY).is_some() {
@@ -197,9 +205,7 @@ fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
 /// once the receiver has answered, so the next member has sent it too by then.
 fn slow_requests(member: &Member, metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
     let timeout = peer_timeout(member).as_secs_f64();
-    // A lower bucket would also count requests that were fast enough.
-    let limits = metrics.latencies.iter().map(|bucket| bucket.limit);
-    let limit = limits.filter(|limit| (timeout..f64::INFINITY).contains(limit)).reduce(f64::min)?;
+    let limit = slow_limit(member, metrics)?;
 
     let mut requests = BTreeMap::<_, f64>::new();
     for bucket in &metrics.latencies {
@@ -218,6 +224,14 @@ fn slow_requests(member: &Member, metrics: &Metrics, age: Option<Duration>) -> O
         let detail = format!("{limit} s {requests}. The next member waits {timeout} s{assumption}");
         Check::warning(Cause::SlowReceiver, &detail)
     })
+}
+
+/// Returns the lowest latency bucket at or above the peer timeout; Alertmanager's last is 20 s. A
+/// lower one would also count requests that were fast enough.
+fn slow_limit(member: &Member, metrics: &Metrics) -> Option<f64> {
+    let slow = peer_timeout(member).as_secs_f64()..f64::INFINITY;
+    let limits = metrics.latencies.iter().map(|bucket| bucket.limit);
+    limits.filter(|limit| slow.contains(limit)).reduce(f64::min)
 }
 
 /// Returns a text such as "since its start 5 min ago: 3 to slack".
@@ -314,7 +328,7 @@ mod tests {
             .warns(Cause::SlowReceiver, "over 10 s")
             .says("7 to slack");
         with("--cluster.peer-timeout=20s").warns(Cause::SlowReceiver, "1 to slack");
-        with("--cluster.peer-timeout=21s").passes("failed or slow notifications");
+        with("--cluster.peer-timeout=21s").passes("failed notifications").omits("slow");
     }
 
     #[test]
