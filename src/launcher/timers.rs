@@ -65,6 +65,13 @@ pub(crate) fn reconnects_at_once(operator_flags: &Flags) -> bool {
         || operator_flags.duration(name).is_some_and(|set| set <= RECONNECT_INTERVAL)
 }
 
+/// Returns true if Alertmanager forgets a failed peer no later than with the launcher's timers.
+pub(crate) fn forgets_failed_peers(flags: &Flags) -> bool {
+    let timeout = flags.duration("--cluster.reconnect-timeout");
+    // With 0, it never does.
+    timeout.is_some_and(|timeout| !timeout.is_zero() && timeout <= RECONNECT_TIMEOUT)
+}
+
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;

@@ -14,7 +14,7 @@ use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Api, Listening, Member, Metrics};
 use crate::health::cause::{Cause, Context};
-use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT};
+use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT, forgets_failed_peers};
 use crate::text::{self, duration};
 
 /// Alertmanager's default.
@@ -76,7 +76,7 @@ pub(super) fn checks(
     checks.extend(group_interval(member, &api.configuration, size.members));
     match &api.metrics {
         Ok(metrics) => {
-            checks.extend(failed_peers(metrics, size.absent_members));
+            checks.extend(failed_peers(member, metrics, &size));
             checks.extend(failed_requests(metrics, listening.age));
             checks
                 .extend(slow_requests(member, metrics, listening.age).filter(|_| size.members > 1));
@@ -180,13 +180,21 @@ fn shortest_group_interval(configuration: &str) -> Option<Duration> {
     Some(root.min(children))
 }
 
-fn failed_peers(metrics: &Metrics, absent_members: usize) -> Option<Check> {
-    let detail = match metrics.failed_peers.checked_sub(absent_members)? {
+/// A migration leaves each member's old address among the failed peers. That asks for nothing if
+/// they expire soon, and if there are no more of them than members.
+fn failed_peers(member: &Member, metrics: &Metrics, size: &ClusterSize) -> Option<Check> {
+    let count = metrics.failed_peers.checked_sub(size.absent_members)?;
+    let detail = match count {
         0 => return None,
         1 => "1 address".to_owned(),
         count => format!("{count} addresses"),
     };
-    Some(Check::warning(Cause::FailedPeers, &detail))
+    Some(match count <= size.members && member.flags.as_ref().is_some_and(forgets_failed_peers) {
+        true => Check::note(format!(
+            "it counts {detail} as failed, as after a migration; that ends within 10 minutes"
+        )),
+        false => Check::warning(Cause::FailedPeers, &detail),
+    })
 }
 
 fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
@@ -299,6 +307,21 @@ mod tests {
             scene.member().member_list = listed(&["10.99.0.1:9094"]);
         })
         .warns(Cause::NoOtherMember, "");
+    }
+
+    #[test]
+    fn old_addresses_are_a_note_if_they_expire_soon() {
+        let with = |count, timeout| {
+            after(|scene| {
+                scene.metrics().failed_peers = count;
+                scene.member().flags =
+                    Some(flags(&format!("--cluster.reconnect-timeout={timeout}")));
+            })
+        };
+        with(2, "300s").notes("it counts 2 addresses as failed");
+        for (count, timeout) in [(3, "300s"), (1, "6h"), (1, "0s")] {
+            with(count, timeout).warns(Cause::FailedPeers, "as failed");
+        }
     }
 
     #[test]

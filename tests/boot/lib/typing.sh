@@ -98,8 +98,7 @@ is_healthy() {
   summary=$(guide_block "$1" | sed -n -e "${3-}" -e "s/2 of 2/${#leaders[@]} of ${#leaders[@]}/; /^Summary/,\$p")
   until_true 60 doctor_ends_with "$summary" "${2:-hushwire doctor}" ||
     fail "the guide shows $1, but the output is: $(<"$work/said")"
-  # For some minutes after a migration, Alertmanager counts the old addresses as failed.
-  ! grep '^  ! ' "$work/said" | grep --invert-match 'as failed' || fail "doctor warns: $(<"$work/said")"
+  ! grep '^  ! ' "$work/said" || fail "doctor warns: $(<"$work/said")"
 }
 
 # doctor_ends_with TEXT COMMAND

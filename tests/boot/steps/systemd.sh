@@ -315,9 +315,7 @@ other_port_flags() {
   peer_flags 9095
 }
 
-# After a rolling restart, a member counts the old addresses of the others as failed for five minutes, as the guide says.
 prints_no_warning() {
-  sed '/! it counts .* as failed/d' "$work/transcript" >"$work/printed"
-  ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/printed" >"$work/said" || fail "a warning: $(<"$work/said")"
+  ! grep -A 3 -E '^ *(✗|!) |[Ww]arning|WARN' "$work/transcript" >"$work/said" || fail "a warning: $(<"$work/said")"
   on_each logs_no_warning
 }
