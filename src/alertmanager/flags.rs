@@ -297,6 +297,8 @@ fn is_specific(text: &str) -> bool {
 
 /// Parses the duration of a flag, such as `500ms` or `1m30s`. Like Go, it knows no days.
 pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    // Only this value needs no unit.
+    let text = if text == "0" { "0s" } else { text };
     text.parse::<SignedDuration>().ok()?.try_into().ok()
 }
 
@@ -367,7 +369,8 @@ mod tests {
 
     #[test]
     fn duration_has_the_units_of_go() {
-        let cases = [("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
+        let cases =
+            [("0", 0), ("500ms", 500), ("1.5s", 1_500), ("1m30s", 90_000), ("1h0m1s", 3_601_000)];
         for (text, expected) in cases {
             assert_eq!(parse_duration(text), Some(Duration::from_millis(expected)), "{text}");
         }
