@@ -74,16 +74,22 @@ fn launcher_relays_all_but_the_stop_of_its_own_restart() {
 
 #[test]
 fn stop_is_relayed_but_no_message_of_another_process() {
-    for command in [&["exec"][..], &["run", "--user=0"]] {
+    for (command, is_tmp_writable) in
+        [(&["exec"][..], true), (&["exec"], false), (&["run", "--user=0"], true)]
+    {
         let (lab, files, mut manager) = (Lab::new(1), Scratch::new("notify"), Manager::new());
         let tunnel = stopped(&lab);
         // Without the key, `run` starts no tunnel, and so restarts nothing.
         fs::remove_file(tunnel.config_path().with_file_name("private.key")).expect("a file");
+        if !is_tmp_writable {
+            lab.machine(1).run("mount", &["-o", "bind,ro", "/tmp", "/tmp"]);
+        }
         let parent = start(&tunnel, &manager, &files, command);
         assert!(!manager.wait_for("READY=1", seconds(30)).contains("MAINPID"), "{command:?}");
 
-        let intrude = "for name in $(grep -o 'hushwire-notify.*' /proc/net/unix | sort -u); do
-            echo STATUS=intruder | socat - \"ABSTRACT-SENDTO:$name\" && echo sent; done";
+        let intrude = "for name in $(grep -oE '(/tmp/|@)hushwire-notify.*' /proc/net/unix); do
+            address=$(echo $name | sed 's/^@/ABSTRACT-SENDTO:/; s#^/#UNIX-SENDTO:/#')
+            echo STATUS=intruder | socat - $address && echo sent; done";
         assert!(lab.machine(1).run("sh", &["-ec", intrude]).contains("sent"));
         manager.wait_for("WATCHDOG=1", seconds(30));
         parent.signal(Signal::SIGTERM);
