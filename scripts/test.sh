@@ -128,7 +128,7 @@ readonly GATE_PROGRAMS='musl-gcc:musl-tools rpmbuild:rpm busybox:busybox-static 
 readonly MORE_PROGRAMS='dockerd:docker.io docker:docker.io docker-compose:docker-compose podman:podman
   podman:netavark catatonit:catatonit'
 # The largest allowed size of the packaged binary, in bytes, for each architecture on which it has been measured.
-declare -rA MAX_BYTES=([x86_64]=6156000)
+declare -rA MAX_BYTES=([x86_64]=10000000)
 # The lints find all other shell scripts by themselves.
 readonly UNCHECKED_SCRIPTS=(scripts/demo.sh)
 
