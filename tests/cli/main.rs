@@ -3,6 +3,7 @@
 mod commands;
 mod completions;
 mod config_errors;
+mod decoder;
 #[path = "../support/in_service.rs"]
 mod in_service;
 mod init_site;
