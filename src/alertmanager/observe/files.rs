@@ -59,6 +59,7 @@ impl MemberFiles {
         let details = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
         let id = details.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
 
+        // The crate procfs would fail if any mount point is not UTF-8.
         let mounts = fs::read(self.member.path("mountinfo")).ok()?;
         let mounts = String::from_utf8_lossy(&mounts);
         let mount = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
