@@ -3,31 +3,6 @@
 //!
 //! They serve only `offset_of!` and `size_of`: no bytes are ever cast to them.
 
-/// `struct ifinfomsg` of `linux/rtnetlink.h`: an interface.
-#[repr(C)]
-pub(crate) struct IfInfoMsg {
-    pub(crate) family: u8,
-    _pad: u8,
-    _type: u16,
-    pub(crate) index: u32,
-    pub(crate) flags: u32,
-    _change: u32,
-}
-
-/// `struct rtmsg` of `linux/rtnetlink.h`: a route.
-#[repr(C)]
-pub(crate) struct RtMsg {
-    pub(crate) family: u8,
-    pub(crate) dst_len: u8,
-    _src_len: u8,
-    _tos: u8,
-    _table: u8,
-    _protocol: u8,
-    _scope: u8,
-    pub(crate) kind: u8,
-    pub(crate) flags: u32,
-}
-
 /// `struct inet_diag_req_v2` of `linux/inet_diag.h`: a request for sockets.
 #[repr(C)]
 pub(crate) struct InetDiagReq {

@@ -105,6 +105,22 @@ fn foreign_changes_are_corrected() {
     assert_eq!(apply(), 0);
 }
 
+#[test]
+fn names_in_latin_1_hide_neither_the_interface_nor_a_foreign_rule() {
+    let machine = Machine::new("machine");
+    let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
+    machine.inside(|| bring_up(&mut reconciler));
+    let change = r"odd=$(printf 'b\374ro')
+        ip link set hush0 alias $odd mtu 1300; ip rule add pref 4000 oif $odd lookup 7";
+    machine.run("sh", &["-ec", change]);
+    machine.inside(|| bring_up(&mut reconciler));
+    assert!(machine.run("sh", &["-c", "ip link show hush0 | head -n 1"]).contains(" mtu 1420 "));
+    assert!(machine.ip("rule show pref 3999").contains("proto 108"));
+
+    machine.inside(|| bring_up(&mut reconciler));
+    assert_eq!(reconciler.corrected().len(), 0);
+}
+
 /// node_exporter reports any other state as down.
 #[test]
 fn new_and_adopted_interfaces_are_operationally_up() {
