@@ -1,12 +1,11 @@
-//! Control messages of `sendmsg` and `recvmsg`: local address, ECN bits and segment size of a
-//! datagram.
+//! Control messages of `sendmsg`: local address, ECN bits and segment size of a datagram.
 //!
-//! Nothing here makes a system call. Family, level, type and length are checked before a value is
-//! read.
+//! They are written here, because nix allocates for each message that it sends. Nothing here makes
+//! a system call.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::mem::size_of;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::ptr;
 
 use crate::net::datagram::Source;
@@ -42,8 +41,10 @@ impl Control {
         Self { align: [], bytes: [0; CONTROL_LEN] }
     }
 
-    /// Size of the buffer, which limits how many bytes the kernel may write.
-    pub(super) const LEN: usize = CONTROL_LEN;
+    /// Returns the buffer, for `recvmsg` to fill.
+    pub(super) fn as_mut_bytes(&mut self) -> &mut [u8] {
+        &mut self.bytes
+    }
 
     /// Adds the packet information that makes a datagram leave from `source`.
     ///
@@ -88,7 +89,7 @@ impl Control {
         self.put(libc::IPPROTO_UDP, libc::UDP_SEGMENT, bytes, message);
     }
 
-    fn put<T: KernelData>(&mut self, level: i32, kind: i32, value: T, message: &mut libc::msghdr) {
+    fn put<T: Copy>(&mut self, level: i32, kind: i32, value: T, message: &mut libc::msghdr) {
         let end: usize = message.msg_controllen as _;
         let Some(slot) = self.bytes.get_mut(end..end + space::<T>()) else { return };
         // SAFETY: CMSG_LEN is arithmetic.
@@ -109,160 +110,71 @@ impl Control {
         message.msg_control = ptr::from_mut(self).cast();
         message.msg_controllen = (end + space::<T>()) as _;
     }
-
-    /// Reads the control messages of a received datagram; `length` is the kernel's
-    /// `msg_controllen`.
-    pub(super) fn read(&self, length: usize) -> Ancillary {
-        let mut ancillary = Ancillary::default();
-        let mut rest = self.bytes.get(..length.min(CONTROL_LEN)).unwrap_or_default();
-        while let Some((header, value, next)) = first_control(rest) {
-            ancillary.set(header.cmsg_level, header.cmsg_type, value);
-            rest = next;
-        }
-        ancillary
-    }
-}
-
-/// The control messages of a received datagram.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Ancillary {
-    /// The local address and the interface at which the datagram arrived.
-    pub(super) source: Option<Source>,
-    /// The ECN bits of its IP header.
-    pub(super) ecn: Ecn,
-    /// Length of each coalesced datagram but the last; `None` for a single datagram.
-    pub(super) segment_size: Option<usize>,
-}
-
-impl Ancillary {
-    fn set(&mut self, level: i32, kind: i32, value: &[u8]) {
-        match (level, kind) {
-            (libc::IPPROTO_IP, libc::IP_PKTINFO) => {
-                self.source = read::<libc::in_pktinfo>(value).map(|info| Source {
-                    address: Ipv4Addr::from(u32::from_be(info.ipi_spec_dst.s_addr)).into(),
-                    interface: info.ipi_ifindex as u32,
-                });
-            }
-            (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) => {
-                let source = read::<libc::in6_pktinfo>(value).map(|info| Source {
-                    address: Ipv6Addr::from(info.ipi6_addr.s6_addr).into(),
-                    interface: info.ipi6_ifindex,
-                });
-                // A datagram cannot be sent from a multicast address.
-                self.source = source.filter(|source| !source.address.is_multicast());
-            }
-            // The value is one byte for IPv4 (net/ipv4/ip_sockglue.c, ip_cmsg_recv_tos), an int for
-            // IPv6.
-            (libc::IPPROTO_IP, libc::IP_TOS) | (libc::IPPROTO_IPV6, libc::IPV6_TCLASS) => {
-                let class = read::<libc::c_int>(value).map(|class| class as u8);
-                self.ecn = Ecn::from_bits(class.or(value.first().copied()).unwrap_or(0));
-            }
-            (libc::IPPROTO_UDP, libc::UDP_GRO) => {
-                let size = read::<libc::c_int>(value).and_then(|size| usize::try_from(size).ok());
-                self.segment_size = size.filter(|size| *size > 0);
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Splits off the first control message: its header, its value, and the remaining bytes.
-fn first_control(bytes: &[u8]) -> Option<(libc::cmsghdr, &[u8], &[u8])> {
-    let header = read::<libc::cmsghdr>(bytes)?;
-    // `cmsg_len` has 32 bits in musl.
-    let length: usize = header.cmsg_len as _;
-    let value = bytes.get(CONTROL_HEADER_LEN..length)?;
-    // The next message is aligned to a machine word (CMSG_ALIGN).
-    let next = length.checked_next_multiple_of(size_of::<usize>())?;
-    Some((header, value, bytes.get(next..).unwrap_or_default()))
-}
-
-/// A type that the kernel writes into a control message.
-///
-/// # Safety
-///
-/// Any bytes must be a valid value, as for an integer or a structure of integers.
-unsafe trait KernelData: Copy {}
-
-// SAFETY: this is a structure of integers.
-unsafe impl KernelData for libc::cmsghdr {}
-// SAFETY: as above.
-unsafe impl KernelData for libc::in_pktinfo {}
-// SAFETY: as above.
-unsafe impl KernelData for libc::in6_pktinfo {}
-// SAFETY: this is an integer.
-unsafe impl KernelData for libc::c_int {}
-// SAFETY: this is an integer.
-unsafe impl KernelData for u16 {}
-
-/// Reads a value from the first bytes; `None` if there are too few.
-fn read<T: KernelData>(bytes: &[u8]) -> Option<T> {
-    let bytes = bytes.get(..size_of::<T>())?;
-    // SAFETY: enough bytes are there, any bytes are a valid T, and the read needs no alignment.
-    Some(unsafe { bytes.as_ptr().cast::<T>().read_unaligned() })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::mem::MaybeUninit;
-
     use super::*;
 
-    fn round_trip(source: Source) -> Option<Source> {
+    /// Returns the level, type and value of each control message that `put` adds.
+    fn written(put: impl Fn(&mut Control, &mut libc::msghdr)) -> Vec<(i32, i32, Vec<u8>)> {
         // SAFETY: plain C data.
-        let mut message: libc::msghdr = unsafe { MaybeUninit::zeroed().assume_init() };
+        let mut message: libc::msghdr = unsafe { std::mem::zeroed() };
         let mut control = Control::empty();
-        control.put_source(&source, &mut message);
-        control.read(message.msg_controllen as _).source
+        put(&mut control, &mut message);
+
+        let mut all = Vec::new();
+        // SAFETY: `message` points to `control`, and the macros stay within its length.
+        unsafe {
+            let mut next = libc::CMSG_FIRSTHDR(&message);
+            while let Some(header) = next.as_ref() {
+                let length: usize = header.cmsg_len as _;
+                let value =
+                    ptr::slice_from_raw_parts(libc::CMSG_DATA(next), length - CONTROL_HEADER_LEN);
+                all.push((header.cmsg_level, header.cmsg_type, (*value).to_vec()));
+                next = libc::CMSG_NXTHDR(&message, next);
+            }
+        }
+        all
+    }
+
+    /// Returns the packet information of ip(7) or ipv6(7) for a source.
+    fn packet_info(address: &str, interface: u32) -> (i32, i32, Vec<u8>) {
+        let interface = &interface.to_ne_bytes()[..];
+        match address.parse().unwrap() {
+            IpAddr::V4(ip) => {
+                (libc::IPPROTO_IP, libc::IP_PKTINFO, [interface, &ip.octets(), &[0; 4]].concat())
+            }
+            IpAddr::V6(ip) => {
+                (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO, [&ip.octets(), interface].concat())
+            }
+        }
     }
 
     #[test]
     fn interface_is_set_only_for_a_link_local_source() {
-        let source = |text: &str| Source { address: text.parse().unwrap(), interface: 7 };
-        let interface = |text: &str| round_trip(source(text)).unwrap().interface;
-        assert_eq!(interface("fe80::1"), 7);
-        assert_eq!(interface("169.254.1.1"), 7);
-        assert_eq!(interface("192.0.2.1"), 0);
-        assert_eq!(interface("2001:db8::1"), 0);
-        let address = round_trip(source("2001:db8::1")).unwrap().address;
-        assert_eq!(address, source("2001:db8::1").address);
-    }
-
-    #[test]
-    fn truncated_or_unknown_control_message_gives_no_source() {
-        // SAFETY: plain C data.
-        let mut message: libc::msghdr = unsafe { MaybeUninit::zeroed().assume_init() };
-        let mut control = Control::empty();
-        let source = Source { address: "2001:db8::1".parse().unwrap(), interface: 7 };
-        control.put_source(&source, &mut message);
-        assert_eq!(control.read(0).source, None);
-        assert_eq!(control.read(size_of::<libc::cmsghdr>() - 1).source, None);
-        // SAFETY: `control` is aligned for a `cmsghdr`, and `put_source` has written one at its
-        // start.
-        let header = unsafe { &mut *(&raw mut control).cast::<libc::cmsghdr>() };
-        header.cmsg_len = (size_of::<libc::cmsghdr>() + 1) as _;
-        assert_eq!(control.read(Control::LEN).source, None, "one byte of a value");
-        // SAFETY: as above.
-        let header = unsafe { &mut *(&raw mut control).cast::<libc::cmsghdr>() };
-        header.cmsg_len = usize::MAX as _;
-        header.cmsg_type = libc::IPV6_TCLASS;
-        assert_eq!(control.read(Control::LEN).source, None, "another type, longer than the buffer");
-        assert_eq!(Control::empty().read(Control::LEN).source, None);
+        for (address, interface) in
+            [("fe80::1", 7), ("169.254.1.1", 7), ("192.0.2.1", 0), ("2001:db8::1", 0)]
+        {
+            let source = Source { address: address.parse().unwrap(), interface: 7 };
+            let written = written(|control, message| control.put_source(&source, message));
+            assert_eq!(written, [packet_info(address, interface)]);
+        }
     }
 
     #[test]
     fn ecn_bits_stand_beside_a_source() {
-        for (address, ipv4) in [("192.0.2.1", true), ("2001:db8::1", false)] {
-            // SAFETY: plain C data.
-            let mut message: libc::msghdr = unsafe { MaybeUninit::zeroed().assume_init() };
-            let mut control = Control::empty();
+        for (address, level, kind) in [
+            ("192.0.2.1", libc::IPPROTO_IP, libc::IP_TOS),
+            ("2001:db8::1", libc::IPPROTO_IPV6, libc::IPV6_TCLASS),
+        ] {
             let source = Source { address: address.parse().unwrap(), interface: 0 };
-            control.put_source(&source, &mut message);
-            control.put_ecn(Ecn::Congested, ipv4, &mut message);
-            let read = control.read(message.msg_controllen as _);
-            let marked =
-                Ancillary { source: Some(source), ecn: Ecn::Congested, segment_size: None };
-            assert_eq!(read, marked);
+            let written = written(|control, message| {
+                control.put_source(&source, message);
+                control.put_ecn(Ecn::Congested, source.address.is_ipv4(), message);
+            });
+            let congested = (level, kind, 3_i32.to_ne_bytes().to_vec());
+            assert_eq!(written, [packet_info(address, 0), congested]);
         }
     }
 }
