@@ -2,6 +2,8 @@
 //!
 //! A section allows the keys that were read from it; [`Section::end`] reports all others. Every
 //! error goes to the [`Report`] and reading continues, so that one run finds all errors.
+//!
+//! serde's derive would stop at the first error, and quote values, which may be a pasted key.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;

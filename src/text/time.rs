@@ -2,6 +2,8 @@
 //!
 //! An ambiguous time is refused: a report about the wrong hour is worse than none. No part of a
 //! text is ignored, unless it cannot change the time.
+//!
+//! The crate parse_datetime refuses a third of the spellings that we accept, and misreads some.
 
 use std::ops::RangeInclusive;
 

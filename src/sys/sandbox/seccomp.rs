@@ -8,6 +8,8 @@
 //! list.
 //!
 //! This file is compiled only for the architectures of [`ARCHITECTURE`]; others have no filter.
+//!
+//! seccompiler cannot replace this: it cannot deny all newer system calls, such as `fchmodat2`.
 #![expect(unsafe_code, reason = "each block says why it is sound")]
 
 use std::io;
