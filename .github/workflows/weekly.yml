@@ -37,7 +37,7 @@ jobs:
       options: --privileged --init --cgroupns=host
       volumes: [/tmp, /var/lib/containers, /var/lib/docker]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # The tests build the last release.
