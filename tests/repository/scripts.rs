@@ -50,6 +50,22 @@ fn sudo_is_announced_and_asks_for_no_password_without_a_terminal() {
     assert!(code == Some(1) && said.starts_with(&format!("{probe} Missing: nft.")), "{said}");
 }
 
+#[test]
+fn crate_is_installed_unless_its_pinned_version_is_there() {
+    let pin = |version: &str| {
+        run(&format!(
+            r#". ./common.sh; notice() {{ :; }}; cargo() {{ echo "$1 $2 $4"; }}
+            mkdir -p target/tools/bin other; PATH=$PWD/other:$PATH
+            echo 'echo ours' >target/tools/bin/tool; echo 'echo other' >other/tool
+            chmod +x target/tools/bin/tool other/tool
+            echo '"tool 1.2.30 (registry+URL)" = ["tool"]' >target/tools/.crates.toml
+            crate tool {version}; tool"#
+        ))
+    };
+    assert_eq!(pin("1.2.30"), (Some(0), "ours".to_owned()));
+    assert_eq!(pin("1.2.3"), (Some(0), "install tool 1.2.3 ours".to_owned()));
+}
+
 /// The copies lack `scripts/lib`, so they must refuse before they load it.
 #[test]
 fn scripts_for_new_users_say_that_they_need_linux() {
