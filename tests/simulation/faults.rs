@@ -10,7 +10,10 @@
 //! - Within [`RECOVERY`] of a cut, each end that receives nothing reports its peer as down.
 //! - The gossip of an outage arrives after it, within the limits of the resend.
 //!
-//! tests/README.md says how to play new seeds, and how to repeat one.
+//! tests/README.md says how to play new seeds, and how to repeat one. [`regressions`] scripts what
+//! they have found.
+
+mod regressions;
 
 use std::collections::VecDeque;
 use std::fmt::Write;
@@ -54,37 +57,6 @@ fn tunnel_keeps_its_promises_under_random_faults() {
     (first..first + 300).for_each(play);
 }
 
-/// B's UDP is blocked on both paths, so A uses TCP despite positive reports. Then a cut stalls TCP.
-#[test]
-fn gossip_is_not_resent_into_a_cut_because_of_an_old_report() {
-    play(113_731_641_756_343);
-}
-
-/// A cut of 92 s ends, and both ends use the old session until boringtun discards it.
-#[test]
-fn gossip_in_a_session_that_ends_just_after_a_cut_is_resent() {
-    play(72_513_684_010_494);
-}
-
-/// A's only gossip of a cut is sent 0.2 s before the handshake that ends it.
-#[test]
-fn handshake_after_a_cut_does_not_acknowledge_its_last_gossip() {
-    play(146_852_265_982_608);
-}
-
-/// Each UDP path works in one direction. B is on TCP, and probes its other endpoint after a
-/// handshake.
-#[test]
-fn report_about_a_probe_to_another_endpoint_does_not_end_the_fallback() {
-    play(146_852_265_955_682);
-}
-
-/// B's UDP is blocked, so A tries its dead endpoint, just before B fails over to TCP.
-#[test]
-fn gossip_that_went_to_a_dead_endpoint_is_resent() {
-    play(146_852_266_021_313);
-}
-
 #[test]
 #[ignore = "runs until a seed fails, or until Ctrl-C"]
 fn new_seeds() {
@@ -98,11 +70,35 @@ fn new_seeds() {
 }
 
 fn play(seed: u64) {
-    let mut simulation = Simulation::new(seed);
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut simulation = Simulation::new(Setup::pick(&mut rng), rng);
     if let Err(broken) = simulation.play() {
-        let Simulation { net, story, .. } = simulation;
-        let now = net.now().as_secs_f64();
-        panic!("{}\n\nHUSHWIRE_SEED={seed}: {story}\n{now:9.3} s  BROKEN: {broken}", net.report());
+        panic!("{}\nHUSHWIRE_SEED={seed}", simulation.report(&broken));
+    }
+}
+
+/// What stays the same during a simulation.
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    /// The delay of one direction, in milliseconds.
+    delay: u64,
+    /// The longest time between two random packets, in milliseconds; `None` if a script sends them.
+    packet_interval: Option<u64>,
+    is_a_behind_nat: bool,
+    has_standby: bool,
+    /// True if the endpoints include IPv6 addresses, which are a second UDP path.
+    has_ipv6: bool,
+}
+
+impl Setup {
+    fn pick(rng: &mut fastrand::Rng) -> Self {
+        Self {
+            delay: pick(rng, DELAYS),
+            packet_interval: Some(pick(rng, PACKET_INTERVALS)),
+            is_a_behind_nat: rng.bool(),
+            has_standby: rng.bool(),
+            has_ipv6: rng.bool(),
+        }
     }
 }
 
@@ -199,11 +195,9 @@ struct Simulation {
     story: String,
     /// The configured UDP endpoints of A's peer and of B's peer.
     endpoints: [Vec<SocketAddr>; 2],
-    /// True if the endpoints include IPv6 addresses, which are a second UDP path.
-    has_ipv6: bool,
+    setup: Setup,
     link: Link,
     standby: Option<Standby>,
-    packet_interval: u64,
     next_packet: Duration,
     /// From this time on, the tunnel must work; `None` during a fault.
     works_from: Option<Duration>,
@@ -220,31 +214,21 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(seed: u64) -> Self {
-        let mut rng = fastrand::Rng::with_seed(seed);
-        let delay = pick(&mut rng, DELAYS);
-        let packet_interval = pick(&mut rng, PACKET_INTERVALS);
-        let is_behind_nat = rng.bool();
-        let has_standby = rng.bool();
-        let has_ipv6 = rng.bool();
-
+    fn new(setup: Setup, mut rng: fastrand::Rng) -> Self {
+        let Setup { delay, packet_interval, is_a_behind_nat, has_standby, has_ipv6 } = setup;
         let net = Net::gossiping(rng.u64(..), Path { delay: (delay, delay * 5 / 4), ..Path::GOOD });
         let endpoints_of = |station: &Station| match has_ipv6 {
             true => vec![station.address, ipv6_address(station)],
             false => vec![station.address],
         };
-        let endpoints_of_a = if is_behind_nat { vec![] } else { endpoints_of(&net.wire.a) };
-        Self {
-            story: format!(
-                "delay {delay} ms, A behind NAT: {is_behind_nat}, TCP standby: {has_standby}, \
-                 IPv6: {has_ipv6}, a packet within {packet_interval} ms"
-            ),
+        let endpoints_of_a = if is_a_behind_nat { vec![] } else { endpoints_of(&net.wire.a) };
+        let mut simulation = Self {
+            story: format!("{setup:?}"),
             endpoints: [endpoints_of(&net.wire.b), endpoints_of_a],
-            has_ipv6,
+            setup,
             link: Link::Healthy,
             standby: has_standby.then_some(Standby::Closed { dial_at: TICK }),
-            packet_interval,
-            next_packet: Duration::ZERO,
+            next_packet: packet_interval.map_or(Duration::MAX, |_| Duration::ZERO),
             works_from: Some(RECOVERY),
             may_b_seem_passive: false,
             restart_overlooked_until: Duration::ZERO,
@@ -253,11 +237,18 @@ impl Simulation {
             resent_before_restart: [0; 2],
             net,
             rng,
-        }
+        };
+        ENDS.into_iter().for_each(|end| simulation.configure(end));
+        simulation
+    }
+
+    /// Returns the last datagrams, and the faults that have led to a broken promise.
+    fn report(&self, broken: &str) -> String {
+        let now = self.net.now().as_secs_f64();
+        format!("{}\n\n{}\n{now:9.3} s  BROKEN: {broken}", self.net.report(), self.story)
     }
 
     fn play(&mut self) -> Result<(), Broken> {
-        ENDS.into_iter().for_each(|end| self.configure(end));
         for _ in 0..self.rng.usize(1..=8) {
             let duration = self.pick_duration();
             self.run(duration)?;
@@ -317,7 +308,7 @@ impl Simulation {
         let direction = pick(rng, [Direction::FromA, Direction::FromB, Direction::Both]);
         let message = pick(rng, ["initiation", "response", "keepalive", "data"]);
         let blocks = [None, Some(Direction::FromA), Some(Direction::FromB), Some(Direction::Both)];
-        match rng.u8(..if self.has_ipv6 { 18 } else { 12 }) {
+        match rng.u8(..if self.setup.has_ipv6 { 18 } else { 12 }) {
             0..2 => Change::Link(Link::Healthy),
             2..5 => Change::Link(Link::Cut(direction)),
             5 => Change::Link(Link::UdpBlocked(direction)),
@@ -473,18 +464,20 @@ impl Simulation {
             if let Some(standby) = &mut self.standby {
                 standby.poll(&mut self.net);
             }
-            if self.net.now() == self.next_packet {
-                self.send_packet();
+            if let Some(interval) = self.setup.packet_interval
+                && self.net.now() == self.next_packet
+            {
+                let (from, is_gossip) = (pick(&mut self.rng, ENDS), self.rng.bool());
+                self.next_packet += millis(self.rng.u64(1..=interval));
+                self.send_packet(from, is_gossip);
             }
         }
         self.check_duplicates()
     }
 
-    fn send_packet(&mut self) {
-        let (now, rng) = (self.net.now(), &mut self.rng);
-        let (from, is_gossip) = (pick(rng, ENDS), rng.bool());
-        self.next_packet = now + millis(rng.u64(1..=self.packet_interval));
-
+    /// Sends a packet, notes what is promised for it, and returns its number.
+    fn send_packet(&mut self, from: End, is_gossip: bool) -> u64 {
+        let now = self.net.now();
         let send = if is_gossip { Net::send } else { Net::send_other };
         let number = send(&mut self.net, from.is_a());
         let delay = millis(self.net.path.delay.1);
@@ -503,6 +496,7 @@ impl Simulation {
                 outage.gossip.push((now, from, number));
             }
         }
+        number
     }
 
     fn check_arrivals(&mut self) -> Result<(), Broken> {
