@@ -3,7 +3,7 @@
 //! An event from Docker only ends a pause early, and is never parsed. So if no events arrive, the
 //! container is still found by polling, only later.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::net::UnixStream;
 use std::thread::sleep;
 use std::time::Duration;
@@ -75,7 +75,7 @@ fn request_events(container: &Container) -> io::Result<UnixStream> {
     net::connect(&socket, &SocketAddrUnix::new(&container.socket)?)?;
     let mut stream = UnixStream::from(socket);
     let path = format!("/events?filters={}", http::escape(&filters.to_string()));
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
+    http::request(&mut stream, "localhost", &path, None)?;
     stream.set_nonblocking(false)?;
     Ok(stream)
 }
