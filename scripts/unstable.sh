@@ -24,7 +24,7 @@ prometheus-alertmanager --version | sed -n 1p
 cargo test --locked --no-run --quiet --test machines --test containers
 test=(in_namespaces cargo test --locked --offline --quiet)
 "${test[@]}" --test machines -- --test-threads=4 handover:: joined:: launcher:: leave:: strict:: wrappers:: --skip timed::
-"${test[@]}" --test machines -- --ignored evidence:: paging:: restart:: udp_gossip::
+"${test[@]}" --test machines -- --ignored evidence:: handover:: paging:: restart:: udp_gossip::
 PATH=$TREE-prometheus/usr/bin:$PATH "${test[@]}" --test machines -- --ignored metrics::
 [[ ${1-} != --launcher ]] || exit 0
 "${test[@]}" --test machines leave::timed::

@@ -11,6 +11,7 @@ pub(crate) const README: &str = "/usr/share/doc/hushwire/README.md";
 pub(crate) const DOCKER_MIGRATION_PAGE: Page = Page("docker/migration.md");
 pub(crate) const DOCKER_SETUPS_PAGE: Page = Page("docker/setups.md");
 pub(crate) const HAPROXY_PAGE: Page = Page("migration/haproxy.md");
+pub(crate) const KUBERNETES_MIGRATION_PAGE: Page = Page("kubernetes/migration.md");
 pub(crate) const KUBERNETES_OPERATIONS_PAGE: Page = Page("kubernetes/operations.md");
 pub(crate) const MIGRATION_PAGE: Page = Page("migration/README.md");
 pub(crate) const NETWORK_PAGE: Page = Page("network.md");

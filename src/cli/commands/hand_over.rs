@@ -1,5 +1,5 @@
 //! `hushwire hand-over-gossip`: the launcher's child that exchanges Alertmanager's state with the
-//! pods that lack hushwire.
+//! pods that lack hushwire, or have another cluster label.
 
 use clap::{Args, ValueEnum};
 
@@ -8,7 +8,7 @@ use crate::cli::output::Output;
 use crate::launcher::handover::exchange;
 use crate::launcher::handover::plan::Plan;
 
-/// Exchange the state with the plain pods of a StatefulSet; the launcher runs this
+/// Exchange the state with the other pods of a StatefulSet; the launcher runs this
 #[derive(Debug, Args)]
 pub(crate) struct HandOverArgs {
     #[arg(value_parser = |text: &str| serde_json::from_str::<Plan>(text))]

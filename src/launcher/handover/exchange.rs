@@ -1,8 +1,9 @@
-//! The child's side of a handover: takes the state of the plain pods, or gives them the member's.
+//! The child's side of a handover: takes the state of the pods outside the member's cluster, or
+//! gives them the member's.
 //!
-//! The exchange is in plaintext. So it happens only while the member's API gives the same silences
-//! to anyone who asks at the pod's address. A state enters Alertmanager as gossip, which it merges,
-//! and never as a file.
+//! With a plain pod, the exchange is in plaintext. So it happens only while the member's API gives
+//! the same silences to anyone who asks at the pod's address. A state enters Alertmanager as
+//! gossip, which it merges, and never as a file.
 #![cfg_attr(
     not(test),
     deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)
@@ -15,18 +16,19 @@ use std::sync::LazyLock;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::plan::Plan;
-use super::sibling::{Sibling, TIMEOUT};
+use super::plan::{Plan, Replica};
+use super::sibling::{Sibling, TIMEOUT, state_of};
 use crate::alertmanager::memberlist::{self, State};
 use crate::alertmanager::observe::api::{self, Api};
 use crate::launcher::log::{log, warn};
+use crate::pages::KUBERNETES_MIGRATION_PAGE;
 use crate::sys::parallel;
 
-/// How often to try the API of a member that is starting. Once it answers, the pod becomes ready,
-/// and Kubernetes stops the next plain pod.
+/// How often to try the API of a member that is starting. Once it answers, the pod may become
+/// ready, and Kubernetes then stops the next pod.
 const START_INTERVAL: Duration = Duration::from_millis(20);
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The shortest pause between two copies of a plain pod's state, which goes on changing.
+/// The shortest pause between two copies of a pod's state, which goes on changing.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to ask for a pod that does not answer.
@@ -35,17 +37,23 @@ const SIBLING_TIMEOUT: Duration = Duration::from_secs(30);
 const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 const NAME_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Copies the state of each plain pod to the member, until no such pod is left.
+/// Copies the state of each pod outside the member's cluster to it, until no such pod is left.
 ///
 /// # Errors
 /// Why the member's API is not open to anyone.
 pub(crate) fn take(plan: &Plan) -> Result<(), String> {
     let own = LazyLock::new(|| wait_for_own_api(plan.own_api));
-    parallel::map(&plan.siblings, |name| take_from(name, plan, || own.as_ref().ok()));
+    parallel::map(&plan.replicas, |replica| {
+        if let Err(reason) = take_from(replica, plan, || own.as_ref().ok())
+            && own.is_ok()
+        {
+            warn_of_loss(&format!("cannot take the silences of {}: {reason}", replica.name));
+        }
+    });
     own.as_ref().map(drop).map_err(|error| not_open(plan, error))
 }
 
-/// Reads the member's state, calls `may_stop`, and gives the state to each plain pod.
+/// Reads the member's state, calls `may_stop`, and gives the state to each pod outside its cluster.
 ///
 /// # Errors
 /// Why the member's API is not open to anyone.
@@ -53,75 +61,107 @@ pub(crate) fn give(plan: &Plan, may_stop: impl FnOnce()) -> Result<(), String> {
     let (own, state) = read_own_state(plan).map_err(|error| not_open(plan, &error))?;
     may_stop();
 
-    parallel::map(&plan.siblings, |name| {
-        if let Some(sibling) = find_with_retry(name, plan)
-            && !sibling.is_among(&own.members())
-            && sibling.give(&state)
+    parallel::map(&plan.replicas, |replica| {
+        if let Err(reason) = give_to(replica, plan, &own, &state)
+            && state.silence_count() > 0
         {
-            log(&format!("gave the state to {name}, which has no hushwire, in plaintext"));
+            warn_of_loss(&format!("cannot give the silences to {}: {reason}", replica.name));
         }
     });
     Ok(())
 }
 
-/// Returns the pod if it may be plain. Without `publishNotReadyAddresses`, its name appears only
-/// once it is ready, which is just when Kubernetes stops this pod.
-fn find_with_retry(name: &str, plan: &Plan) -> Option<Sibling> {
+fn warn_of_loss(problem: &str) {
+    warn(&format!(
+        "{problem}; if they are missing, see \"Export and import the silences\" in \
+         {KUBERNETES_MIGRATION_PAGE:#}"
+    ));
+}
+
+/// Returns why a pod that exists and may need the state has not got it.
+fn give_to(replica: &Replica, plan: &Plan, own: &Api, state: &State) -> Result<(), String> {
+    let mut sibling = match find_with_retry(replica, plan) {
+        Ok(Some(sibling)) if !sibling.is_among(&own.members()) => sibling,
+        Err(error) if is_permanent(&error) => return Err(error.to_string()),
+        _ => return Ok(()),
+    };
+    if !sibling.give(state) {
+        return Err("its gossip port does not accept them".to_owned());
+    }
+    log(&format!("gave the state to {}, {}", replica.name, sibling.describe()));
+    Ok(())
+}
+
+/// Waits for the pod's name. Without `publishNotReadyAddresses`, that appears only once the pod is
+/// ready, which is just when Kubernetes stops this pod.
+fn find_with_retry(replica: &Replica, plan: &Plan) -> io::Result<Option<Sibling>> {
     let started = Instant::now();
     loop {
-        match Sibling::find(name, plan) {
+        match Sibling::find(replica, plan) {
             Err(error) if !is_permanent(&error) && started.elapsed() < NAME_TIMEOUT => {
                 sleep(NAME_INTERVAL);
             }
-            result => return result.ok()?,
+            result => return result,
         }
     }
 }
 
+/// Returns why nothing was taken from a pod that exists and may be outside the member's cluster.
+///
 /// `own` waits for the member's API, and returns it if it is open.
-fn take_from<'a>(name: &str, plan: &Plan, own: impl Fn() -> Option<&'a Api>) {
+fn take_from<'a>(
+    replica: &Replica,
+    plan: &Plan,
+    own: impl Fn() -> Option<&'a Api>,
+) -> Result<(), String> {
     let mut sibling = None;
-    let mut has_taken = false;
+    let (mut exists, mut has_taken) = (false, false);
     let mut last_answer = None;
 
     while last_answer.is_none_or(|time: Instant| time.elapsed() < SIBLING_TIMEOUT) {
         // Inspect the pod while Alertmanager is still starting.
         if sibling.is_none() {
-            sibling = match Sibling::find(name, plan) {
-                Ok(None) => return,
+            sibling = match Sibling::find(replica, plan) {
+                Ok(None) => return Ok(()),
                 Ok(found) => found,
-                Err(error) if is_permanent(&error) => {
-                    if own().is_some() {
-                        warn(&format!("cannot take the silences of {name}: {error}"));
-                    }
-                    return;
-                }
+                Err(error) if is_permanent(&error) => return Err(error.to_string()),
                 Err(_) => None,
             };
         }
-        let Some(own) = own() else { return };
+        exists |= sibling.is_some();
+        let Some(own) = own() else { return Ok(()) };
         if !has_taken && sibling.as_ref().is_some_and(|sibling| sibling.is_among(&own.members())) {
-            return;
+            return Ok(());
+        }
+        if exists && plan.own_gossip.is_none() {
+            return Err("this Alertmanager has --cluster.tls-config".to_owned());
         }
 
         let started = Instant::now();
-        sibling = sibling.filter(|sibling| copy(sibling, own, plan).is_some());
+        sibling.take_if(|sibling| copy(sibling, own, plan).is_none());
         if sibling.is_some() || last_answer.is_none() {
             last_answer = Some(Instant::now());
         }
-        if sibling.is_some() && !std::mem::replace(&mut has_taken, true) {
-            log(&format!("took the state of {name}, which has no hushwire, in plaintext"));
+        if let Some(sibling) = &sibling
+            && !std::mem::replace(&mut has_taken, true)
+        {
+            log(&format!("took the state of {}, {}", replica.name, sibling.describe()));
         }
         // A large state must not keep both Alertmanagers busy.
         sleep((started.elapsed() * 4).clamp(MIN_INTERVAL, MAX_INTERVAL));
     }
+
+    if exists && !has_taken {
+        return Err("neither its gossip port nor its API has sent them".to_owned());
+    }
+    Ok(())
 }
 
 fn is_permanent(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Unsupported)
 }
 
-fn copy(sibling: &Sibling, own: &Api, plan: &Plan) -> Option<()> {
+fn copy(sibling: &mut Sibling, own: &Api, plan: &Plan) -> Option<()> {
     // Ask each time, because Alertmanager reads its web configuration for each request.
     own.silences().ok()?;
     let state = sibling.state(plan.retention)?;
@@ -163,7 +203,7 @@ fn read_own_state(plan: &Plan) -> io::Result<(Api, State)> {
             Err(io::Error::other("does not list all silences"))
         }
         Some(state) => Ok((own, state)),
-        None => Ok((own, State::of_silences(&listed, plan.retention))),
+        None => Ok((own, state_of(&listed, plan.retention))),
     }
 }
 

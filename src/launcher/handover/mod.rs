@@ -1,18 +1,21 @@
 //! Carries the silences and the notification log through a Kubernetes rollout that adds or removes
-//! hushwire.
+//! hushwire, or changes the cluster label.
 //!
-//! A pod with hushwire and a *plain* pod, which has none, are no cluster. So a new pod takes the
-//! state of the plain pods of its StatefulSet, and a pod that stops gives its state to them.
+//! A pod with hushwire and a *plain* pod, which has none, are no cluster. Nor are two pods with
+//! different labels. So a new pod takes the state of such pods of its StatefulSet, and a pod that
+//! stops gives its state to them.
 //!
 //! This file is the launcher's side, which never reads a byte from another pod. A child process,
 //! `hushwire hand-over-gossip`, does the rest:
 //!
+//! - [`pod`]: finds the pod's place in its StatefulSet
 //! - [`plan`]: the addresses that the launcher passes to the child
 //! - [`exchange`]: takes or gives the state, if the member's own API is open
 //! - [`sibling`]: tells a plain pod from one with hushwire
 
 pub(crate) mod exchange;
 pub(crate) mod plan;
+mod pod;
 mod sibling;
 
 use std::io::{self, Read};
@@ -45,7 +48,7 @@ impl Handover {
     /// Starts to take the state, without waiting. Call this after starting Alertmanager.
     pub(super) fn start(plan: Plan) -> Self {
         // A member that runs alone has no gossip port to receive a state.
-        let taker = plan.own_gossip.and_then(|_| {
+        let taker = plan.overlay.first().and_then(|_| {
             spawn(&["take"], &plan, Stdio::null())
                 .inspect_err(|error| warn(&format!("cannot take over the silences: {error}")))
                 .ok()

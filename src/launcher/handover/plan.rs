@@ -1,21 +1,15 @@
-//! Finds this pod's address and the names of the other pods of its StatefulSet, without the
-//! network.
-//!
-//! The names come from the pod's own, and never from `--cluster.peer`, which may also name the pods
-//! of another namespace or cluster.
+//! The addresses and labels that the launcher passes to the child that does a handover.
 
-use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::pod::{DEFAULT_API_PORT, Pod};
 use crate::alertmanager::flags::Flags;
 use crate::alertmanager::membership::Membership;
 use crate::config::DEFAULT_GOSSIP_PORT;
-use crate::sys::{self, file};
 
-const DEFAULT_API_PORT: u16 = 9093;
 /// Alertmanager's default for `--data.retention`.
 const DEFAULT_RETENTION: Duration = Duration::from_secs(120 * 3600);
 
@@ -24,82 +18,69 @@ const DEFAULT_RETENTION: Duration = Duration::from_secs(120 * 3600);
 pub(crate) struct Plan {
     /// The member's API, at the pod's own address.
     pub(super) own_api: SocketAddr,
-    /// The member's gossip port on the overlay; `None` while it runs alone.
+    /// The member's gossip port on the overlay; `None` while it runs alone, or if it uses TLS.
     pub(super) own_gossip: Option<SocketAddr>,
-    /// The overlay addresses of all members.
+    /// The overlay addresses of all members; empty while the member runs alone.
     pub(super) overlay: Vec<IpAddr>,
-    /// The DNS names of the other pods, which need not exist.
-    pub(super) siblings: Vec<String>,
+    pub(super) replicas: Vec<Replica>,
     /// The gossip port of a plain pod.
     pub(super) gossip_port: u16,
     pub(super) label: String,
+    /// The operator's default label, if that is not the member's.
+    pub(super) operator_label: Option<String>,
     pub(super) retention: Duration,
+}
+
+/// Another pod of the StatefulSet, which need not exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Replica {
+    /// Its DNS name.
+    pub(super) name: String,
+    /// Its probable gossip port if it has hushwire. This is always the address of a peer.
+    pub(super) on_overlay: Option<SocketAddr>,
 }
 
 impl Plan {
     /// Returns `None` if this is no pod of a StatefulSet. `flags` are Alertmanager's original ones.
     pub(crate) fn new(flags: &Flags, membership: Option<&Membership>) -> Option<Self> {
-        let hosts = file::read(Path::new("/etc/hosts"), file::MAX_LEN).ok()?;
+        let pod = Pod::own()?;
         // The flags name each replica, or one Service for all. One more replica may be new.
-        let reach = flags.peers().len().saturating_sub(1).max(1);
-        let (address, siblings) =
-            find_pods(&String::from_utf8_lossy(&hosts), &sys::host_name(), reach)?;
+        let reach = u32::try_from(flags.peers().len()).ok()?.saturating_sub(1).max(1);
+        let ordinals = pod.ordinal.saturating_sub(reach)..=pod.ordinal.saturating_add(reach);
+        let replicas = ordinals.filter(|ordinal| *ordinal != pod.ordinal).map(|ordinal| {
+            let distance = ordinal.wrapping_sub(pod.ordinal).cast_signed();
+            let on_overlay = membership.and_then(|membership| peer_at(distance, membership));
+            Replica { name: pod.name_of(ordinal), on_overlay }
+        });
+
+        let label = flags.label();
         Some(Self {
-            own_api: SocketAddr::new(address, flags.api_port().unwrap_or(DEFAULT_API_PORT)),
+            own_api: SocketAddr::new(pod.address, flags.api_port().unwrap_or(DEFAULT_API_PORT)),
             // We do not speak the gossip's TLS.
             own_gossip: membership.filter(|_| !flags.has_tls()).map(|membership| membership.own),
             overlay: membership.into_iter().flat_map(Membership::addresses).collect(),
-            siblings,
+            replicas: replicas.collect(),
             gossip_port: flags.gossip_port().unwrap_or(DEFAULT_GOSSIP_PORT),
-            label: flags.label(),
+            operator_label: pod.operator_label().filter(|default| *default != label),
+            label,
             retention: flags.duration("--data.retention").unwrap_or(DEFAULT_RETENTION),
         })
     }
+
+    /// Returns the labels to try with a pod whose flags are out of sight, the member's own first.
+    pub(super) fn likely_labels(&self) -> Vec<String> {
+        [&self.label].into_iter().chain(&self.operator_label).cloned().collect()
+    }
 }
 
-/// Returns the pod's address, and the names of the pods whose ordinal is within `reach` of its own.
-///
-/// The kubelet writes the address and `SET-ORDINAL.SERVICE.NAMESPACE.svc.DOMAIN` to /etc/hosts.
-fn find_pods(hosts: &str, host_name: &str, reach: usize) -> Option<(IpAddr, Vec<String>)> {
-    let pod = host_name.split('.').next()?;
-    let (set, ordinal) = pod.rsplit_once('-')?;
-    let own: usize = ordinal.parse().ok()?;
-    let (address, domain) = hosts.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        let address = words.next()?.parse().ok().filter(|ip: &IpAddr| !ip.is_loopback())?;
-        Some((address, words.find_map(|name| name.strip_prefix(pod)?.strip_prefix('.'))?))
-    })?;
-
-    let ordinals = own.saturating_sub(reach)..=own.saturating_add(reach);
-    let others = ordinals.filter(|ordinal| *ordinal != own);
-    Some((address, others.map(|ordinal| format!("{set}-{ordinal}.{domain}")).collect()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HOSTS: &str = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\
-        192.0.2.9\tam-10.other\n192.0.2.1\tam-1.pods.alerting.svc.cluster.local\tam-1\n";
-
-    #[test]
-    fn siblings_have_the_domain_of_the_pod() {
-        for host_name in ["am-1", "am-1.pods.alerting.svc.cluster.local"] {
-            let (address, siblings) = find_pods(HOSTS, host_name, 2).unwrap();
-            assert_eq!(address.to_string(), "192.0.2.1");
-            let expected = [0, 2, 3].map(|n| format!("am-{n}.pods.alerting.svc.cluster.local"));
-            assert_eq!(siblings, expected);
+/// Returns the peer whose address is at this distance from the member's. `init-site` gives the
+/// replicas of a site consecutive addresses.
+fn peer_at(distance: i32, membership: &Membership) -> Option<SocketAddr> {
+    let address: IpAddr = match membership.own.ip() {
+        IpAddr::V4(own) => Ipv4Addr::from_bits(own.to_bits().checked_add_signed(distance)?).into(),
+        IpAddr::V6(own) => {
+            Ipv6Addr::from_bits(own.to_bits().checked_add_signed(distance.into())?).into()
         }
-    }
-
-    #[test]
-    fn pod_of_a_deployment_and_a_node_have_no_siblings() {
-        for (hosts, host_name) in [
-            ("192.0.2.1 am-5d8f7-24567", "am-5d8f7-24567"),
-            ("192.0.2.1 am-x.pods.alerting", "am-x"),
-            ("127.0.1.1 node-1.example.org node-1", "node-1"),
-        ] {
-            assert_eq!(find_pods(hosts, host_name, 1), None, "{hosts}");
-        }
-    }
+    };
+    membership.peers.iter().copied().find(|peer| peer.ip() == address)
 }

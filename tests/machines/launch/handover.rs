@@ -1,6 +1,7 @@
-//! The launcher in a StatefulSet's pod exchanges the state with the plain pods, and with no other.
+//! The launcher in a StatefulSet's pod exchanges the state with the pods outside its cluster, and
+//! with no other.
 //!
-//! Machine N is the pod `am-(N-1)`. scripts/kubernetes.sh tests whole rollouts.
+//! Machine N is the pod `alertmanager-main-(N-1)`. scripts/kubernetes.sh tests whole rollouts.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,7 +22,12 @@ use crate::support::{Scratch, http, seconds, wait_for};
 
 const CLUSTERED: &str = "--cluster.listen-address=0.0.0.0:9094";
 /// The flags that the operator gives a single replica.
-const SINGLE: [&str; 2] = ["--cluster.listen-address=", "--cluster.peer=am-0.pods:9094"];
+const SINGLE: [&str; 2] =
+    ["--cluster.listen-address=", "--cluster.peer=alertmanager-main-0.pods:9094"];
+const OPERATOR_LABEL: &str = "--cluster.label=alerting/main";
+const NEW_LABEL: &str = "--cluster.label=hushwire";
+const CLOSED_API: &str = "iifname eth0 tcp dport 9093 drop";
+const EXPORT: &str = "Export and import the silences";
 const NOTHING: &str = "no silences are exchanged";
 const PASSWORD: &str =
     "basic_auth_users: {a: '$2y$10$X0h1gDsPszWURQaxFh.zoubFi6DXncSjhoQNJgRrnGs7EsimhC7zG'}";
@@ -46,12 +52,13 @@ impl<'lab> Pod<'lab> {
 
     fn start(lab: &'lab Lab, number: usize, launcher: &[String], flags: &[&str]) -> Self {
         let (machine, scratch) = (lab.machine(number), Scratch::new("pod"));
-        let hosts: String = (1..=3).map(|n| format!("192.0.2.{n} am-{}.pods\n", n - 1)).collect();
+        let host = |n| format!("192.0.2.{n} alertmanager-main-{}.pods.alerting\n", n - 1);
+        let hosts: String = (1..=3).map(host).collect();
         for (name, text) in [("hosts", &*hosts), ("alertmanager.yml", CONFIGURATION), ("web", "")] {
             fs::write(scratch.path().join(name), text).expect("cannot write a file");
         }
         let script = format!(
-            "cd {}; hostname am-{}; mount --bind hosts /etc/hosts
+            "cd {}; hostname alertmanager-main-{}; mount --bind hosts /etc/hosts
             export KUBERNETES_SERVICE_HOST=127.0.0.1; exec \"$@\"",
             scratch.path().display(),
             number - 1
@@ -76,19 +83,28 @@ impl<'lab> Pod<'lab> {
 
     /// Adds a silence with each kind of matcher.
     fn silence(&self) {
+        self.silence_until("2100-01-01T00:00:00.123Z");
+    }
+
+    fn silence_until(&self, end: &str) {
         let matchers = [(false, true), (true, true), (false, false), (true, false)].map(
             |(regex, equal)| json!({"name": "a", "value": "ü|b", "isRegex": regex, "isEqual": equal}),
         );
         let silence = json!({
             "matchers": matchers,
             "startsAt": "2020-01-01T00:00:00Z",
-            "endsAt": "2100-01-01T00:00:00.123Z",
+            "endsAt": end,
             "createdBy": "test",
             "comment": COMMENT,
             "annotations": {"ticket": "7"},
         });
         let answer = self.request("POST", "/api/v2/silences", &silence.to_string());
         assert!(matches!(answer, Some((200, _))), "{answer:?}");
+    }
+
+    fn expire_first_silence(&self) {
+        let id = self.silences()[0]["id"].as_str().expect("an id").to_owned();
+        self.request("DELETE", &format!("/api/v2/silence/{id}"), "");
     }
 
     fn silences(&self) -> Vec<Value> {
@@ -110,6 +126,15 @@ impl<'lab> Pod<'lab> {
         wait_for("the launcher's second child to exit", seconds(120), has_ended);
     }
 
+    /// Kills the launcher's child that has this word in its command line.
+    fn kill_child(&self, word: &str) {
+        let has_word = |pid: &u32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|it| it.contains(word))
+        };
+        let child = self.process.with_children().into_iter().skip(1).find(has_word).expect(word);
+        kill(Pid::from_raw(child.cast_signed()), Signal::SIGKILL).expect("cannot kill");
+    }
+
     /// Stops the pod, and returns its log.
     fn stop(&mut self) -> String {
         assert_eq!(self.process.terminate(seconds(60)).0.code(), Some(0));
@@ -129,6 +154,15 @@ fn tunnel(lab: &Lab, number: usize) -> Tunnel<'_> {
     let mut tunnel = Tunnel::start(lab.machine(number), &identities[number - 1], &file);
     tunnel.wait_until_attached();
     tunnel
+}
+
+/// Starts hushwire on both machines, with this value of `strict`.
+fn tunnels<'lab>(lab: &'lab Lab, strict: &str) -> [Tunnel<'lab>; 2] {
+    let identities = Identity::all(2, Family::V4, &[Family::V4]);
+    let file = shared_file(&format!("{GOSSIP_ONLY}strict = {strict}\n"), &identities);
+    let mut tunnels = [1, 2].map(|n| Tunnel::start(lab.machine(n), &identities[n - 1], &file));
+    tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
+    tunnels
 }
 
 /// Panics if a capture has a state of the gossip port, or a silence of the API.
@@ -156,7 +190,7 @@ fn state_is_taken_from_a_plain_pod_and_given_to_its_successor() {
         let successor = Pod::plain(&lab, 1, &flags);
         new.silence();
         let silences = new.silences();
-        assert!(new.stop().contains("gave the state to am-0.pods"));
+        assert!(new.stop().contains("gave the state to alertmanager-main-0.pods"));
         successor.wait_for_silences(&silences);
     }
 }
@@ -167,8 +201,7 @@ fn silences_of_a_single_replica_come_from_its_api_with_their_ids() {
     let old = Pod::plain(&lab, 1, &SINGLE);
     old.silence();
     old.silence();
-    let id = old.silences()[0]["id"].as_str().expect("an id").to_owned();
-    old.request("DELETE", &format!("/api/v2/silence/{id}"), "");
+    old.expire_first_silence();
     let (tunnel, capture) = (tunnel(&lab, 2), Capture::start(lab.machine(2), "eth0"));
     Pod::launched(&lab, 2, &tunnel, &[]).wait_for_silences(&old.silences());
     // The other tests rely on this.
@@ -178,7 +211,7 @@ fn silences_of_a_single_replica_come_from_its_api_with_their_ids() {
 #[test]
 fn gossip_port_suffices_if_a_network_policy_closes_the_api_of_the_plain_pod() {
     let lab = Lab::new(2);
-    filter(lab.machine(1), "input", "iifname eth0 tcp dport 9093 drop");
+    filter(lab.machine(1), "input", CLOSED_API);
     let old = Pod::plain(&lab, 1, &[CLUSTERED]);
     old.silence();
     let tunnel = tunnel(&lab, 2);
@@ -188,6 +221,114 @@ fn gossip_port_suffices_if_a_network_policy_closes_the_api_of_the_plain_pod() {
     let silences = new.silences();
     new.stop();
     old.wait_for_silences(&silences);
+}
+
+#[test]
+#[ignore = "needs Alertmanager 0.26 or later: scripts/unstable.sh runs it"]
+fn plain_pod_with_the_operators_label_is_found_behind_a_network_policy() {
+    let lab = Lab::new(2);
+    filter(lab.machine(1), "input", CLOSED_API);
+    let old = Pod::plain(&lab, 1, &[CLUSTERED, OPERATOR_LABEL]);
+    old.silence();
+    let tunnel = tunnel(&lab, 2);
+    let mut new = Pod::launched(&lab, 2, &tunnel, &[NEW_LABEL]);
+    new.wait_for_silences(&old.silences());
+    new.silence();
+    let silences = new.silences();
+    new.stop();
+    old.wait_for_silences(&silences);
+}
+
+#[test]
+#[ignore = "needs Alertmanager 0.26 or later: scripts/unstable.sh runs it"]
+fn state_of_a_pod_with_another_label_passes_through_the_tunnel() {
+    let lab = Lab::new(2);
+    let tunnels = tunnels(&lab, "0");
+    let capture = Capture::start(lab.machine(2), "eth0");
+    for (label, rule) in [("--cluster.label=own", "accept"), (OPERATOR_LABEL, CLOSED_API)] {
+        lab.machine(1).run("nft", &["add table inet host; delete table inet host"]);
+        filter(lab.machine(1), "input", rule);
+        let mut old = Pod::launched(&lab, 1, &tunnels[0], &[label]);
+        // The old pod has long ceased to ask for the state of the new one.
+        old.kill_child("hand-over-gossip");
+        old.silence();
+        let mut new = Pod::launched(&lab, 2, &tunnels[1], &[NEW_LABEL]);
+        new.wait_for_silences(&old.silences());
+        new.silence();
+        let silences = new.silences();
+        let log = new.stop();
+        old.wait_for_silences(&silences);
+        old.stop();
+        assert_eq!(log.matches("another cluster label, through the tunnel").count(), 2, "{log}");
+        assert!(!log.contains("plaintext"), "{log}");
+    }
+    assert_no_state(capture);
+}
+
+#[test]
+fn member_behind_a_network_policy_is_no_reason_to_warn() {
+    let lab = Lab::new(2);
+    filter(lab.machine(1), "input", CLOSED_API);
+    let tunnels = tunnels(&lab, "0");
+    let old = Pod::launched(&lab, 1, &tunnels[0], &[]);
+    old.silence();
+    let mut new = Pod::launched(&lab, 2, &tunnels[1], &[]);
+    new.wait_for_silences(&old.silences());
+    new.wait_for_end_of_taking();
+    let log = new.stop();
+    assert!(!log.contains("silences of alertmanager-main-0"), "{log}");
+    assert!(!log.contains("silences to alertmanager-main-0"), "{log}");
+}
+
+#[test]
+fn failed_handover_is_logged_once_and_names_the_export() {
+    let lab = Lab::new(2);
+    filter(lab.machine(1), "input", "iifname eth0 tcp dport { 9093, 9094 } reject with tcp reset");
+    let tunnel = tunnel(&lab, 2);
+    let mut new = Pod::launched(&lab, 2, &tunnel, &[]);
+    new.wait_for_end_of_taking();
+    new.silence();
+    let log = new.stop();
+    for failure in ["take the silences of", "give the silences to"] {
+        let text = format!("cannot {failure} alertmanager-main-0");
+        let lines: Vec<_> = log.lines().filter(|line| line.contains(&text)).collect();
+        assert!(matches!(lines[..], [line] if line.contains(EXPORT)), "{log}");
+    }
+}
+
+#[test]
+fn gossip_with_tls_takes_nothing_and_says_so() {
+    let (lab, scratch) = (Lab::new(2), Scratch::new("tls"));
+    create_certificate(&lab, &scratch);
+    let file = scratch.path().join("tls.yml");
+    let text =
+        "tls_server_config: {cert_file: cert, key_file: key}\ntls_client_config: {ca_file: cert}";
+    fs::write(&file, text).expect("cannot write a file");
+    let (_old, tunnel) = (Pod::plain(&lab, 1, &[CLUSTERED]), tunnel(&lab, 2));
+    let flag = format!("--cluster.tls-config={}", file.display());
+    let mut new = Pod::launched(&lab, 2, &tunnel, &[&flag]);
+    new.wait_for_end_of_taking();
+    let log = new.stop();
+    let warning = "alertmanager-main-0.pods.alerting: this Alertmanager has --cluster.tls-config";
+    assert_eq!(log.matches(warning).count(), 1, "{log}");
+}
+
+/// Writes the files `cert` and `key`.
+fn create_certificate(lab: &Lab, scratch: &Scratch) {
+    let script =
+        "cd \"$0\"; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=am -keyout key -out cert";
+    lab.machine(2).run("sh", &["-ec", script, &scratch.path().display().to_string()]);
+}
+
+#[test]
+fn silence_that_never_ends_is_taken() {
+    let lab = Lab::new(2);
+    // Alertmanager 0.25 refuses a silence that it would keep beyond the year 9999.
+    let old = Pod::plain(&lab, 1, &[SINGLE[0], SINGLE[1], "--data.retention=1h"]);
+    old.silence_until("9999-12-31T12:00:00Z");
+    let mut expected = old.silences();
+    expected[0]["endsAt"] = "9999-12-30T22:00:00.999Z".into();
+    Pod::launched(&lab, 2, &tunnel(&lab, 2), &[]).wait_for_silences(&expected);
 }
 
 #[test]
@@ -215,9 +356,7 @@ fn nothing_is_handed_over_unless_the_api_is_open_at_the_address_of_the_pod() {
         fs::write(scratch.path().join(name), text).expect("cannot write a file");
         format!("--web.config.file={}", scratch.path().join(name).display())
     };
-    let certificate =
-        "cd \"$0\"; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=am -keyout key -out cert";
-    lab.machine(2).run("sh", &["-ec", certificate, &scratch.path().display().to_string()]);
+    create_certificate(&lab, &scratch);
     for (flag, reason) in [
         (file("password", PASSWORD), "requires a password"),
         (file("tls", "tls_server_config: {cert_file: cert, key_file: key}"), "requires TLS"),
@@ -249,11 +388,8 @@ fn pod_whose_api_has_got_a_password_gives_nothing() {
 #[test]
 fn no_state_leaves_the_tunnel_between_pods_with_hushwire() {
     let lab = Lab::new(2);
-    let identities = Identity::all(2, Family::V4, &[Family::V4]);
     // A migration needs this setting.
-    let file = shared_file(&format!("{GOSSIP_ONLY}strict = false\n"), &identities);
-    let mut tunnels = [1, 2].map(|n| Tunnel::start(lab.machine(n), &identities[n - 1], &file));
-    tunnels.iter_mut().for_each(Tunnel::wait_until_attached);
+    let tunnels = tunnels(&lab, "false");
     let capture = Capture::start(lab.machine(2), "eth0");
     for launcher in [
         launcher_without_overlay(),
@@ -274,7 +410,7 @@ fn no_state_leaves_the_tunnel_between_pods_with_hushwire() {
 #[test]
 fn sibling_that_hangs_or_answers_junk_neither_ends_nor_holds_alertmanager() {
     let lab = Lab::new(3);
-    // am-0 answers with a silence that claims to be a terabyte long, and am-2 drops every packet.
+    // Pod 0 answers with a silence that claims to be a terabyte long, and pod 2 drops every packet.
     filter(lab.machine(3), "input", "drop");
     let junk = b"\x06\x82\xa5Nodes\x00\xacUserStateLen\x0f\x0a\x0d\x0a\x03sil\x12\x06\x80\x80\x80\x80\x80\x20";
     let listener = lab.machine(1).listen("0.0.0.0:9094").expect("cannot listen");
@@ -305,17 +441,10 @@ fn launcher_outlives_its_second_child_and_ends_as_alertmanager_does() {
     let lab = Lab::new(2);
     let plain = Pod::plain(&lab, 1, &[CLUSTERED]);
     let tunnel = tunnel(&lab, 2);
-    let kill_child = |pod: &Pod<'_>, word: &str| {
-        let has_word = |pid: &u32| {
-            fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|it| it.contains(word))
-        };
-        let child = pod.process.with_children().into_iter().skip(1).find(has_word).expect(word);
-        kill(Pid::from_raw(child.cast_signed()), Signal::SIGKILL).expect("cannot kill");
-    };
     let status = |pod: &mut Pod<'_>| wait_for("the end", seconds(60), || pod.process.ended()).0;
 
     let mut new = Pod::launched(&lab, 2, &tunnel, &[]);
-    kill_child(&new, "hand-over-gossip");
+    new.kill_child("hand-over-gossip");
     new.wait_for_end_of_taking();
     new.silence();
     let silences = new.silences();
@@ -324,7 +453,7 @@ fn launcher_outlives_its_second_child_and_ends_as_alertmanager_does() {
 
     // As when the container runs out of memory.
     let mut new = Pod::launched(&lab, 2, &tunnel, &[]);
-    kill_child(&new, "alertmanager.yml");
+    new.kill_child("alertmanager.yml");
     assert_eq!(status(&mut new).signal(), Some(9));
 
     // Go prints its stacks, and exits with 2.
