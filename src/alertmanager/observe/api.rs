@@ -256,7 +256,7 @@ pub(super) fn query_with_password(listener: SocketAddr) -> io::Result<Api> {
 }
 
 /// Returns the first API that has answered, or else why a protected one has not.
-pub(super) fn first(results: impl IntoIterator<Item = io::Result<Api>>) -> io::Result<Api> {
+pub(crate) fn first(results: impl IntoIterator<Item = io::Result<Api>>) -> io::Result<Api> {
     let mut failure = io::Error::new(ErrorKind::NotFound, "does not answer");
     for result in results {
         match result {

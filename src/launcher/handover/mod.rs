@@ -12,10 +12,13 @@
 //! - [`plan`]: the addresses that the launcher passes to the child
 //! - [`exchange`]: takes or gives the state, if the member's own API is open
 //! - [`sibling`]: tells a plain pod from one with hushwire
+//!
+//! The sidecar runs [`probe`], which holds the rollout back until the silences have arrived.
 
 pub(crate) mod exchange;
 pub(crate) mod plan;
 mod pod;
+pub(crate) mod probe;
 mod sibling;
 
 use std::io::{self, Read};

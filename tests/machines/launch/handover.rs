@@ -1,5 +1,5 @@
 //! The launcher in a StatefulSet's pod exchanges the state with the pods outside its cluster, and
-//! with no other.
+//! with no other. The sidecar's startup probe waits for that state.
 //!
 //! Machine N is the pod `alertmanager-main-(N-1)`. scripts/kubernetes.sh tests whole rollouts.
 
@@ -141,6 +141,16 @@ impl<'lab> Pod<'lab> {
         self.process.log()
     }
 
+    /// Runs the sidecar's startup probe. Returns its message if it fails.
+    fn probe(&self) -> Result<(), String> {
+        let target = format!("--target={}", self.process.with_children()[0]);
+        let words = [&target, "--uts", "--mount", HUSHWIRE, "has-all-silences"];
+        let output = self.machine.attempt("nsenter", &words);
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(message.lines().all(|line| line.len() <= 80), "{message}");
+        if output.status.success() { Ok(()) } else { Err(message) }
+    }
+
     /// Gives the API a password. Alertmanager reads that file for each request.
     fn protect(&self) {
         fs::write(self.scratch.path().join("web"), PASSWORD).expect("cannot write a file");
@@ -254,6 +264,7 @@ fn state_of_a_pod_with_another_label_passes_through_the_tunnel() {
         old.silence();
         let mut new = Pod::launched(&lab, 2, &tunnels[1], &[NEW_LABEL]);
         new.wait_for_silences(&old.silences());
+        assert_eq!(new.probe(), Ok(()));
         new.silence();
         let silences = new.silences();
         let log = new.stop();
@@ -329,6 +340,49 @@ fn silence_that_never_ends_is_taken() {
     let mut expected = old.silences();
     expected[0]["endsAt"] = "9999-12-30T22:00:00.999Z".into();
     Pod::launched(&lab, 2, &tunnel(&lab, 2), &[]).wait_for_silences(&expected);
+}
+
+#[test]
+fn probe_fails_only_while_the_next_lower_pod_shows_more_silences() {
+    let lab = Lab::new(2);
+    let capture = Capture::start(lab.machine(2), "eth0");
+    let start =
+        |number| Pod::start(&lab, number, &launcher_without_overlay(), &["--web.config.file=web"]);
+    let (mut lower, higher) = (start(1), start(2));
+    assert_eq!(higher.probe(), Ok(()));
+    lower.silence();
+    lower.silence();
+    lower.expire_first_silence();
+    let message = higher.probe().expect_err("a failure");
+    assert!(message.contains("It has 0, and replica 0 has 1."), "{message}");
+    assert!(message.contains("After a change of values, delete this pod"), "{message}");
+
+    higher.silence();
+    assert_eq!(higher.probe(), Ok(()));
+    higher.silence();
+    assert_eq!(lower.probe(), Ok(()), "pod 0 never waits");
+
+    lower.silence();
+    lower.silence();
+    assert!(higher.probe().is_err());
+    lower.protect();
+    assert_eq!(higher.probe(), Ok(()), "the other API is protected");
+    lower.stop();
+    assert_eq!(higher.probe(), Ok(()), "the other pod is down");
+    assert_no_state(capture);
+}
+
+#[test]
+fn probe_waits_for_its_own_api_unless_that_is_protected() {
+    let lab = Lab::new(2);
+    let lower = Pod::plain(&lab, 1, &SINGLE);
+    lower.silence();
+    let higher = Pod::start(&lab, 2, &launcher_without_overlay(), &["--web.config.file=web"]);
+    higher.protect();
+    assert_eq!(higher.probe(), Ok(()));
+    filter(lab.machine(2), "input", "tcp dport 9093 reject with tcp reset");
+    let message = higher.probe().expect_err("a failure");
+    assert!(message.contains("until Alertmanager answers on port 9093"), "{message}");
 }
 
 #[test]
