@@ -50,6 +50,7 @@ main() {
   step "no recipe depends on Alertmanager's directory" recipes_search_the_path
   with_history step "the last release's values render the same file" same_config_as_last_release
   step 'the Services ask Argo CD for a server-side apply' server_side_annotation
+  step 'the PodMonitor scrapes Alertmanager only on request' alertmanager_port
   step 'each name gets a dashboard of its own' dashboards_are_distinct
   step "migrating a live cluster of the community's chart" at solo migration
   step 'its uninstall keeps the silences' at solo uninstall

@@ -67,6 +67,10 @@ podMonitor:
   # Also adds [metrics] to hushwire.toml, unless extraConfig has it. The port must be 9586.
   enabled: false
   labels: {}
+  # The name of the container port of Alertmanager's API: "http" in the alertmanager chart, and "web" for the operator's
+  # resource. If set, the PodMonitor also scrapes the member count, which the alerts need, below test.routePrefix.
+  # kube-prometheus-stack scrapes Alertmanager by itself.
+  alertmanagerPort: ""
 prometheusRule:
   # The rules in files/alerts.yml, which also need Alertmanager's own metrics. The critical alert HushwireSidecarsMissing
   # fires once the chart has been installed for ten minutes without sidecars.

@@ -60,7 +60,7 @@ generated_jobs() {
     def copy($from; $to): {source_labels: ["__meta_kubernetes_\($from)"], target_label: $to};
     def selector: [(.matchLabels // {} | to_entries[] | "\(.key)=\(.value)"), (.matchExpressions[]? | select(.operator == "Exists").key)];
     [.items[] | .metadata as {$name, $namespace} | (.spec.selector | selector | join(",")) as $labels | .spec.podMetricsEndpoints[] | {
-      job_name: "\($namespace)/\($name)",
+      job_name: "\($namespace)/\($name)/\(.port)",
       metrics_path: (.path // "/metrics"),
       kubernetes_sd_configs: [{role: "pod", namespaces: {names: [$namespace]}, selectors: [{role: "pod", "label": $labels}]}],
       relabel_configs: ([{source_labels: ["__meta_kubernetes_pod_container_port_name"], regex: .port, action: "keep"},

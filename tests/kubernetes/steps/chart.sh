@@ -118,6 +118,16 @@ server_side_annotation() {
     sed -n 's#.*argocd.argoproj.io/sync-options: ##p' | diff - <(printf '%sServerSideApply=true\n' Prune=false, '')
 }
 
+# steps/replicas.sh scrapes that endpoint with a Prometheus.
+alertmanager_port() {
+  local values
+  for values in '' ,podMonitor.alertmanagerPort=web{,\,test.routePrefix=/alerts/}; do
+    render --show-only templates/monitoring.yaml --set "podMonitor.enabled=true$values" | to_json |
+      jq --raw-output '.spec.podMetricsEndpoints | map(.port + .path) | join(" ")'
+  done | diff - <(printf 'hushwire%s\n' '' ' web/metrics' ' web/alerts/metrics')
+  refused alertmanagerPort --set podMonitor.alertmanagerPort=9093
+}
+
 # Grafana needs distinct uids and titles, and a uid of at most 40 characters. The last name is as long as the schema allows.
 dashboards_are_distinct() {
   local name shipped=config/kubernetes/chart/files/dashboard.json longest=nineteen-characters

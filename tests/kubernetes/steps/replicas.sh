@@ -75,7 +75,6 @@ alerts_with_operator() {
   edit chart "$(guide_block block:kubernetes-operator-values)"
   guide block:kubernetes-update-chart
   [[ $(k get configmap hushwire --output 'jsonpath={.data}') == "$before" ]] || fail 'the two recipes give different files'
-  guide_block block:kubernetes-members-monitor | in_namespace | k apply --filename -
   generated_rules | jq '.groups += [{name: "ticks", interval: "10s", rules: [
     {record: "tick", expr: "count_values(\"tick\", floor(vector(time())))"},
     {alert: "Tick", expr: "last_over_time(tick[1h])"}, {alert: "silenced", expr: "vector(1)"}]}]' >generated.yml

@@ -28,6 +28,19 @@ spec:
         - targetLabel: hushwire_config
           action: replace
           replacement: {{ $name }}
+    {{- with .Values.podMonitor.alertmanagerPort }}
+    - relabelings:
+        - targetLabel: hushwire_config
+          action: replace
+          replacement: {{ $name }}
+      port: {{ quote . }}
+      path: {{ print (default "" $.Values.test.routePrefix | trimSuffix "/") "/metrics" | quote }}
+      # With only these two metrics, the endpoint does not interfere with the user's own monitor.
+      metricRelabelings:
+        - sourceLabels: [__name__]
+          regex: alertmanager_cluster_(members|enabled)
+          action: keep
+    {{- end }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 ---
