@@ -45,7 +45,7 @@ configuration() {
 }
 
 has_configuration() {
-  [[ $(k exec "$1" --container alertmanager -- cat /etc/alertmanager/config_out/alertmanager.env.yaml) == "${2:?}" ]]
+  [[ $(k exec "$1" --container alertmanager -- cat /etc/alertmanager/config/alertmanager.env.yaml) == "${2:?}" ]]
 }
 
 # Prints the rule file that the operator generates for a Prometheus of the release monitoring.

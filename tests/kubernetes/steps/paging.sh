@@ -52,7 +52,7 @@ route_by_site() {
 # routes_to RECEIVER LABEL: expects that an alert of the current site with this label goes only to that receiver.
 routes_to() {
   k exec "$POD-0" --container alertmanager -- amtool config routes test "--verify.receivers=$1" \
-    --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml "$2" "site=$site"
+    --config.file=/etc/alertmanager/config/alertmanager.env.yaml "$2" "site=$site"
 }
 
 have_same_configuration() {

@@ -48,13 +48,13 @@ pod_without_key() {
   clear_site
 }
 
-# The certificate is not for 127.0.0.1. The pods have no volume, so only the import keeps the silence.
+# The certificate is not for 127.0.0.1. The pods have no volume, so only the import keeps the silence. The image has no tar.
 api_with_tls() {
   openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=alertmanager-operated -keyout tls.key -out tls.crt
   k create secret generic web --from-file tls.key --from-file tls.crt \
     --from-literal 'config.yml=tls_server_config: {cert_file: tls.crt, key_file: tls.key}'
   edit values 'prometheus: {enabled: false}'
-  edit_spec 'web: {tlsConfig: {keySecret: {name: web, key: tls.key}}}'
+  edit_spec 'image: {tag: vendor}, web: {tlsConfig: {keySecret: {name: web, key: tls.key}}}'
   install_stack
   fails 'amtool: error' guide block:kubernetes-export
   guide block:kubernetes-amtool-tls
@@ -75,7 +75,7 @@ api_with_tls() {
 
 # with_tls NAME: types a block, with the changes to amtool's options that the page demands.
 with_tls() {
-  guide_block "$1" | sed 's#--alertmanager.url=http:#--http.config.file=/alertmanager/amtool.yml --alertmanager.url=https:#' | run
+  guide_block "$1" | sed 's#--alertmanager.url=http:#--http.config.file=/etc/alertmanager/config_out/amtool.yml --alertmanager.url=https:#' | run
 }
 
 persistent_volumes() {

@@ -11,7 +11,7 @@
 name: alertmanager
 image: prom/alertmanager:{{ .image.tag }}
 args:
-  - --config.file=/etc/alertmanager/config_out/alertmanager.env.yaml
+  - --config.file=/etc/alertmanager/config/alertmanager.env.yaml
   - --storage.path=/alertmanager
   - --cluster.listen-address={{ if or (gt (int .replicas) 1) .forceEnableClusterMode }}[$(POD_IP)]:9094{{ end }}
   - --web.listen-address=:9093
@@ -42,6 +42,14 @@ volumeMounts:
   {{- end }}
 {{- end }}
 {{- $containers := list (include "generated" (merge dict $spec $defaults) | fromYaml) }}
+{{- /* The operator always adds this container, but only the commands for TLS use it. */}}
+{{- define "reloader" }}
+name: config-reloader
+image: prom/alertmanager
+command: [sh, -c, trap exit TERM; sleep 86400 & wait]
+volumeMounts: [{name: config-out, mountPath: /etc/alertmanager/config_out}]
+{{- end }}
+{{- if $spec.web }}{{ $containers = include "reloader" . | fromYaml | append $containers }}{{ end }}
 {{- range $spec.containers }}
   {{- if eq .name "alertmanager" }}
     {{- $_ := mergeOverwrite (first $containers) . }}
@@ -88,7 +96,8 @@ spec:
           initContainers: {{ toJson $spec.initContainers }}
           containers: {{ toJson $containers }}
           volumes:
-            - {name: config-out, configMap: {name: {{ $name }}}}
+            - {name: config, configMap: {name: {{ $name }}}}
+            - {name: config-out, emptyDir: {medium: Memory}}
             {{- if not $spec.storage }}
             - {name: {{ $name }}-db, emptyDir: {}}
             {{- end }}
