@@ -47,12 +47,13 @@ service:
 # blocks plaintext gossip, which a migration in two rollouts needs.
 networkPolicy:
   enabled: false
-  # The first installation fails if one of your policies would block the tunnel. This skips that check.
+  # The first installation fails if one of your policies would block the tunnel or the handover. This skips that check.
   skipLookup: false
   # Who may reach the tunnel besides this site's replicas, as `from` of a NetworkPolicy. Default: anyone. Unless
   # externalTrafficPolicy is Local, other sites arrive with the address of one of your nodes.
   peers: []
-  # Who may reach clientPorts; required. A Prometheus that is missing here cannot send its alerts.
+  # Who may reach clientPorts; required. This site's replicas may always reach each other's port 9093.
+  # A Prometheus that is missing here cannot send its alerts.
   clients: []
   # Alertmanager, the operator's config reloader, and the sidecar's metrics.
   clientPorts: [9093, 8080, 9586]

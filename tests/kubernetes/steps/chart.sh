@@ -21,7 +21,7 @@ optional_objects() {
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
   k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
   k get networkpolicy hushwire --output json | jq --exit-status '[.spec.ingress[].ports[] | "\(.protocol)/\(.port)"] | sort ==
-    ["TCP/31820", "TCP/31821", "TCP/8080", "TCP/9093", "TCP/9586", "UDP/31820", "UDP/31821"]'
+    ["TCP/31820", "TCP/31821", "TCP/8080", "TCP/9093", "TCP/9093", "TCP/9586", "UDP/31820", "UDP/31821"]'
 }
 
 monitoring() {
@@ -38,11 +38,12 @@ network_policies() {
   k get service/hushwire-spare-0 "pod/$POD-0" --output json | jq --exit-status --argjson rules "$rules" '.items as [$service, $pod] |
     $rules[0].from[0].podSelector.matchLabels as $labels | ($pod.metadata.labels | contains($labels))
     and ($rules[0].ports | sort) == ($service.spec.ports | map({protocol, port}) | sort)
-    and $rules[1].ports == [$pod.spec.containers[].ports[]? | {protocol, port: .containerPort}]'
+    and $rules[1].ports == [$pod.spec.containers[] | select(.name == "hushwire").ports[] | {protocol, port: .containerPort}]'
   guide_block block:kubernetes-own-policy >own-policy.yaml
   h template hushwire config/kubernetes/chart -f spare-chart.yaml -f own-policy.yaml --set-file peers.spare=spare.toml |
     to_json | jq --slurp --exit-status 'INDEX(.kind) | .Pod.metadata.labels as $test |
-      .NetworkPolicy.spec.ingress[] | select(any(.ports[]; .port == 9093)) | any(.from[].podSelector.matchLabels; inside($test))'
+      [.NetworkPolicy.spec.ingress[] | select(any(.ports[]; .port == 9093)).from[].podSelector.matchLabels] |
+      any(inside($test)) and any(. == {hushwire: "member"})'
 }
 
 invalid_values() {

@@ -55,7 +55,7 @@ label_refused() {
 blocking_policies() {
   local ours='podSelector: {matchLabels: {app: alertmanager}}' tunnel='ports: [{protocol: UDP, port: 51820}]'
   # This is like the policy of kube-prometheus.
-  local closed="$ours, ingress: [{ports: [{port: 9093}]}, {from: [{$ours}], ports: [{protocol: UDP, port: 9094}]}]"
+  local closed="$ours, ingress: [{ports: [{port: 9093}]}, {from: [{$ours}], ports: [{port: 9094}, {protocol: UDP, port: 9094}]}]"
   policy_refused ingress "$closed"
   policy_refused ingress 'podSelector: {}'
   policy_refused ingress 'podSelector: {matchExpressions: [{key: app, operator: NotIn, values: [web]}]}'
@@ -66,11 +66,18 @@ blocking_policies() {
 
   policy_accepted 'podSelector: {matchLabels: {app: web}}'
   policy_accepted 'podSelector: {}, ingress: [{from: [{podSelector: {}}]}]'
-  policy_accepted "$ours, ingress: [{ports: [{protocol: UDP, port: 50000, endPort: 60000}]}]"
+  policy_accepted "$closed" "$ours, ingress: [{ports: [{protocol: UDP, port: 50000, endPort: 60000}]}]"
   policy_accepted "$closed" "$ours, ingress: $(guide_block block:kubernetes-admit | values_to_json | jq -c .alertmanager.networkPolicy.additionalIngress)"
   apply_policies "$closed"
   guide_block block:kubernetes-own-policy >own-policy.yaml
   try_install --values own-policy.yaml
+
+  # These allow the tunnel, but not the handover. The old pods lack our label, and so our policy.
+  apply_policies "$ours, ingress: [{$tunnel}, {ports: [{port: 9093}]}]"
+  fails 'ingress on port 9094 between' try_install --values own-policy.yaml
+  apply_policies "$ours, policyTypes: [Egress], egress: [{to: [{podSelector: {matchLabels: {hushwire: member}}}]}]"
+  fails 'egress on port 9094 between' try_install
+  try_install --set networkPolicy.skipLookup=true
   k delete networkpolicies --all
 }
 

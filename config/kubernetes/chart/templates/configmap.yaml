@@ -7,7 +7,7 @@
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
   {{- include "hushwire.refuseLockout" (dict "root" $ "running" .) }}
 {{- else }}
-  {{- if not .Values.networkPolicy.skipLookup }}{{ include "hushwire.refuseBlockedTunnel" . }}{{ end }}
+  {{- if not .Values.networkPolicy.skipLookup }}{{ include "hushwire.refuseBlockedPorts" . }}{{ end }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap

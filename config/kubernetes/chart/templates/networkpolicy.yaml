@@ -32,6 +32,9 @@ spec:
       from: {{ dict "podSelector" (dict "matchLabels" $selector) | append . | toJson }}
       {{- end }}
     {{- end }}
+    # The sidecar's startup probe and the handover ask the other replicas.
+    - ports: [{protocol: TCP, port: 9093}]
+      from: [{podSelector: {matchLabels: {{ toJson $selector }}}}]
     - ports:
         {{- range $policy.clientPorts | default (list 9093 8080 9586) }}
         - {protocol: TCP, port: {{ . }}}

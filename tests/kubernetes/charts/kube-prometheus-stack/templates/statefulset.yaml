@@ -28,6 +28,7 @@ args:
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+ports: [{name: http-web, containerPort: 9093}]
 livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093, scheme: {{ $scheme }}, httpHeaders: {{ $headers }}}, timeoutSeconds: 3, failureThreshold: 10}
 readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093, scheme: {{ $scheme }}, httpHeaders: {{ $headers }}}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
