@@ -2,8 +2,8 @@
 # them with hostNetwork, which splits the cluster.
 #
 # Helm replaces lists. If your values set one of these lists too, join them.
-# Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
-# without its key starts that much later. The chart's own probe would kill the waiting launcher within 30 s.
+# If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
+# The chart's own probe would kill the waiting launcher within 30 s.
 command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
 livenessProbe:
   initialDelaySeconds: 70
@@ -37,7 +37,7 @@ extraInitContainers:
     volumeMounts:
       - {name: hushwire-launcher, mountPath: /opt/hushwire}
 extraContainers:
-  # An ordinary container without probes, so that Alertmanager never waits for it.
+  # An ordinary container, so that Alertmanager never waits for it.
   - name: hushwire
     image: *image
     args: [up, --sidecar]
@@ -53,6 +53,12 @@ extraContainers:
       - name: hushwire
         containerPort: 9586
         protocol: TCP
+    # Holds a rollout back while the next lower pod has more silences. Alertmanager runs meanwhile, and nothing restarts.
+    startupProbe:
+      exec: {command: [/hushwire, has-all-silences]}
+      periodSeconds: 5
+      timeoutSeconds: 60
+      failureThreshold: 100000000
     # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
     lifecycle:
       preStop:

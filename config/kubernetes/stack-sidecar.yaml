@@ -34,10 +34,10 @@ alertmanager:
     containers:
       # The operator merges this into its own container, and keeps its args.
       - name: alertmanager
-        # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
-        # without its key starts that much later. The operator's liveness probe allows 90 s.
+        # If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
+        # The operator's liveness probe allows 90 s.
         command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
-      # An ordinary container without probes, so that Alertmanager never waits for it.
+      # An ordinary container, so that Alertmanager never waits for it.
       - name: hushwire
         image: *image
         args: [up, --sidecar]
@@ -53,6 +53,12 @@ alertmanager:
           - name: hushwire
             containerPort: 9586
             protocol: TCP # without it, Argo CD stays OutOfSync
+        # Holds a rollout back while the next lower pod has more silences. Alertmanager runs meanwhile, and nothing restarts.
+        startupProbe:
+          exec: {command: [/hushwire, has-all-silences]}
+          periodSeconds: 5
+          timeoutSeconds: 60
+          failureThreshold: 100000000
         # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
         lifecycle:
           preStop:

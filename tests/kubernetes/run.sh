@@ -150,7 +150,11 @@ spare_stacks() {
 later_sites() {
   on_nodes step 'two more namespaces' another_pair
   with_history step 'one cluster by the guide of the last release' cluster_of_last_release
-  with_history step 'the upgrade from the last release' upgrade_from_last_release
+  with_history step "the upgrade to the new image, with the last release's values" upgrade_with_old_values
+  with_history step 'the downgrade, with the same values' downgrade_to_last_release
+  with_history step 'the upgrade with the new values' upgrade_from_last_release
+  with_history step 'the downgrade, which removes the probe with the image' downgrade_to_last_release
+  with_history step 'the second upgrade' upgrade_from_last_release
   on_nodes step 'a cluster with hushwire gets a second site, and keeps its pods' later_site
   on_nodes step 'two Prometheus servers with the same targets page once' same_targets
   on_nodes step "Argo CD's files, for two clusters from one folder" with_helm_3 two_clusters argocd
@@ -176,7 +180,7 @@ more_replicas() {
   on_nodes step 'a failed wait for a new peer stops the upgrade' at lone failed_wait_stops_upgrade
   on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas
   on_nodes step "hushwire's silences end without a shell" at lone silences_end_without_shell
-  on_nodes step 'a replica without a key is paged by both recipes' at lone replica_without_key
+  on_nodes step 'a replica without a key holds the rollout, and is paged by both recipes' at lone replica_without_key
   on_nodes step 'it gets its key, and joins' at lone replica_gets_key
   on_nodes step 'back to one replica, with the silence' at lone back_to_one_replica
   on_nodes step 'a stack goes from one replica to three, and keeps its silence' at grown stack_gets_three_replicas

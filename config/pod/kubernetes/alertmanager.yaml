@@ -5,11 +5,11 @@
 # Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
 # `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.
 #
-# A pod that has joined nobody is Ready, so turn on the alerts: config/docs/kubernetes/setups.md has the scrape jobs
+# A pod that has joined nobody can be Ready, so turn on the alerts: config/docs/kubernetes/setups.md has the scrape jobs
 # and the rules.
 #
 # To add a replica, first apply its block, its key and its entry in the volume. Raise `replicas` only when
-# `hushwire status` lists it in each running pod, or the new pod starts without the silences.
+# `hushwire status` lists it in each running pod, or the new pod first runs alone, and repeats pages.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -137,8 +137,8 @@ spec:
       containers:
         - name: alertmanager
           image: prom/alertmanager
-          # Without a persistent volume, a rollout loses the silences if a sidecar takes longer than --wait seconds. A pod
-          # without its key starts that much later. If you add a liveness probe, give it initialDelaySeconds: 70.
+          # If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
+          # If you add a liveness probe, give it initialDelaySeconds: 70.
           command: [/opt/hushwire/hushwire, exec, --wait=60, --, alertmanager]
           args:
             - --config.file=/etc/alertmanager/alertmanager.yml
@@ -156,7 +156,7 @@ spec:
             - {name: data, mountPath: /alertmanager}
             - {name: hushwire-launcher, mountPath: /opt/hushwire, readOnly: true}
             - {name: hushwire-state, mountPath: /var/lib/hushwire, readOnly: true}
-        # An ordinary container without probes, so that Alertmanager never waits for it.
+        # An ordinary container, so that Alertmanager never waits for it.
         - name: hushwire
           image: *image
           args: [up, --sidecar]
@@ -172,6 +172,12 @@ spec:
             - name: hushwire
               containerPort: 9586
               protocol: TCP
+          # Holds a rollout back while the next lower pod has more silences. Alertmanager runs meanwhile, and nothing restarts.
+          startupProbe:
+            exec: {command: [/hushwire, has-all-silences]}
+            periodSeconds: 5
+            timeoutSeconds: 60
+            failureThreshold: 100000000
           # The tunnel outlasts Alertmanager, whose last gossip says what it has notified.
           lifecycle:
             preStop:

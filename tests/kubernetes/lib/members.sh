@@ -87,6 +87,16 @@ run_alone() {
   each has_not_restarted || fail 'a container was restarted'
 }
 
+# is_waiting POD: succeeds if it holds a rollout back, and `kubectl describe` says why and what to do.
+is_waiting() {
+  k describe pod "$1" >described && grep 'rollout waits, because this pod lacks silences' described &&
+    grep 'After a change of values, delete this pod' described && k wait "pod/$1" --for condition=Ready=false --timeout 0
+}
+
+pod_id() {
+  k get pod "$1" --output 'jsonpath={.metadata.uid}'
+}
+
 # add_silence POD COMMENT: sets $silence to its id. $prefix is the route prefix, and $user is USER:PASSWORD@, if needed.
 add_silence() {
   silence=$(k exec "$1" --container alertmanager -- amtool "--alertmanager.url=http://${user-}127.0.0.1:9093${prefix-}" \

@@ -49,6 +49,12 @@ is_notified() {
   notified | jq --exit-status "any(.alertname == \"$1\"${2:+ and .from == \"$2\"})"
 }
 
+# has_sent_page POD TIME: succeeds once the receiver has got a page from this pod after that time.
+has_sent_page() {
+  k exec receiver -- cat /alertmanager/notifications |
+    jq --slurp --exit-status "any(.time > $2 and (.body.externalURL | startswith(\"http://$1:\")))"
+}
+
 # pages ROUND: prints the pages of the alerts whose namespace, or else name, begins with ROUND and a hyphen.
 pages() {
   notified | jq "map(select(.namespace // .alertname | startswith(\"$1-\")))"

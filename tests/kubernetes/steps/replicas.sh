@@ -176,21 +176,24 @@ replica_without_key() {
   local start=$EPOCHSECONDS name
   if is_notified HushwireMemberAlone; then fail 'our rule has paged for a healthy cluster'; fi
   edit values 'replicaCount: 4'
-  guide block:kubernetes-community-rollout
+  guide_part block:kubernetes-community-rollout ^helm
+  until_true is_waiting alertmanager-3
   until_true has_series prometheus-plain 'ALERTS{alertname="HushwireMemberAlone"}'
   sleep 150
   for name in prometheus-plain prometheus-operated; do until_true is_notified HushwireMemberAlone "$name"; done
   notified | jq --exit-status 'map(select(.alertname == "HushwireMemberAlone").pod) | debug | unique == ["alertmanager-3"]'
+  has_sent_page alertmanager-3 "$start" || fail 'the waiting pod has not paged'
   note "paged $(notified | jq "map(select(.alertname == \"HushwireMemberAlone\").time) | min - $start") s after the upgrade"
 }
 
 replica_gets_key() {
   local before
-  before=$(pod_ids)
+  before=$(pod_id alertmanager-3)
   guide_block block:kubernetes-add-replica-keys | sed 's/hushwire-west-2:51820/& hushwire-west-3:51820/' | run
+  guide_part block:kubernetes-community-rollout 'rollout status'
   until_true each sees 4
   until_true each has_silence
-  [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
+  [[ $(pod_id alertmanager-3) == "$before" ]] || fail 'the pod was replaced'
   k delete deployments --all
 }
 

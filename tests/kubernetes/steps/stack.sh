@@ -34,6 +34,7 @@ late_sidecars() {
   add_shared_silence
   roll_out --set "$sidecar.image=prom/alertmanager" \
     --set-json "$sidecar.command=[\"sh\", \"-c\", \"sleep 20; exec /opt/hushwire/hushwire up --sidecar\"]" \
+    --set "$sidecar.startupProbe.exec.command[0]=/opt/hushwire/hushwire" \
     --set-json "$sidecar.volumeMounts[4]={\"name\": \"hushwire-launcher\", \"mountPath\": \"/opt/hushwire\"}"
   if pod_ids | grep --fixed-strings "${before/ /$'\n'}"; then fail 'a pod was not replaced'; fi
   until_true each sees 2

@@ -83,6 +83,21 @@ fn launcher_awaits_a_late_sidecar_within_the_liveness_probe() {
 }
 
 #[test]
+fn each_sidecar_has_the_same_startup_probe_and_is_never_restarted_by_it() {
+    let stack = load(include_str!("../../../config/kubernetes/stack-sidecar.yaml"));
+    let chart = load(include_str!("../../../config/kubernetes/alertmanager-chart.yaml"));
+    let manifest = include_str!("../../../config/pod/kubernetes/alertmanager.yaml");
+    let statefulset = Yaml::load_from_str(manifest).expect("YAML").pop().expect("a document");
+
+    // The first test covers the resource of the operator.
+    let probe = &stack["alertmanager"]["alertmanagerSpec"]["containers"][1]["startupProbe"];
+    assert_eq!(probe["exec"], load("command: [/hushwire, has-all-silences]"));
+    assert!(earliest_kill(probe) > 10 * 365 * 24 * 3600, "{probe:?}");
+    assert_eq!(chart["extraContainers"][0]["startupProbe"], *probe);
+    assert_eq!(statefulset["spec"]["template"]["spec"]["containers"][1]["startupProbe"], *probe);
+}
+
+#[test]
 fn chart_and_examples_have_the_version_of_the_binary() {
     let version = env!("CARGO_PKG_VERSION");
     let chart = load(include_str!("../../../config/kubernetes/chart/Chart.yaml"));
