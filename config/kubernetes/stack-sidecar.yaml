@@ -4,6 +4,8 @@
 # Helm replaces lists. If your values set containers, initContainers, volumes or volumeMounts, move those entries here.
 alertmanager:
   alertmanagerSpec:
+    # One for each endpoint. A single replica has no pod to ask for its silences. Your own values override this.
+    replicas: 2
     podMetadata:
       labels:
         hushwire: member
@@ -136,8 +138,33 @@ alertmanager:
           {{- fail (printf "alertmanagerSpec lacks entries of hushwire, because Helm replaces lists: move your %s to the end of the same list in hushwire's values file. Delete each from your own values, even if it is empty" .) }}
         {{- end }}
 
-        {{- /* A pod without its key or configuration is ready, but alone. Only a real cluster has kube-root-ca.crt. */}}
+        {{- /* The upgrade that adds the sidecars must keep the silences. Without a cluster, as under Argo CD, lookup finds nothing. */}}
         {{- $namespace := .Values.alertmanager.namespaceOverride | default .Values.namespaceOverride | default .Release.Namespace }}
+        {{- $set := include "kube-prometheus-stack.alertmanager.crname" . | print "alertmanager-" | lookup "apps/v1" "StatefulSet" $namespace }}
+        {{- $oldPod := (($set.spec).template).spec | toJson }}
+        {{- if and $set (not (contains "hushwire-launcher" $oldPod)) }}
+          {{- if or $spec.clusterTLS $spec.additionalConfig.clusterTLS (default "" $spec.additionalConfigString | regexMatch "(?m)^clusterTLS:") }}
+            {{- fail "\nwith clusterTLS, the new pods cannot take over the silences\nDelete it from your values in this upgrade: hushwire encrypts the gossip." }}
+          {{- end }}
+
+          {{- /* A migration keeps the old and the new pods in one cluster, if the old ones gossip without TLS. */}}
+          {{- $gossips := and (regexMatch `cluster.listen-address=[^"]` $oldPod) (not (contains "cluster.tls-config" $oldPod)) }}
+          {{- $migrates := and $gossips (toJson $spec.containers | contains `"--migrate`) }}
+          {{- $cause := "" }}
+          {{- if eq (int $spec.replicas) 1 }}
+            {{- $cause = "a single replica has no pod to ask for them" }}
+          {{- else if and (or $spec.listenLocal ($spec.web).tlsConfig) (not $migrates) }}
+            {{- $cause = printf "%s prevents the handover" (empty $spec.listenLocal | ternary "web.tlsConfig" "listenLocal") }}
+          {{- end }}
+          {{- /* A volume that this upgrade adds is empty. */}}
+          {{- $hasVolume := and ($spec.storage).volumeClaimTemplate $set.spec.volumeClaimTemplates }}
+          {{- if and $cause (not $hasVolume) (not (.Values.hushwire).exported) }}
+            {{- fail (printf "\nthis would lose all silences\nThe pods have no volume, and %s.\nExport the silences, and add --set hushwire.exported=true. For other ways,\nsee config/docs/kubernetes/migration.md" $cause) }}
+          {{- end }}
+        {{- end }}
+
+        {{- /* A pod without its key or configuration runs alone. Only a real cluster has kube-root-ca.crt. */}}
+        {{- $running := dict }}
         {{- if and (not (.Values.hushwire).skipLookup) (lookup "v1" "ConfigMap" $namespace "kube-root-ca.crt") }}
           {{- $later := "If it is created later, set hushwire.skipLookup=true" }}
           {{- $secret := "" }}{{ $configMap := "" }}{{ $files := list }}
@@ -158,46 +185,53 @@ alertmanager:
           {{- if has "private.key" $files }}{{ $files = append $files "0.private.key" }}{{ end }}
           {{- range until (int $spec.replicas) }}
             {{- if and $secret (not (has (printf "%d.private.key" .) $files)) }}
-              {{- fail (printf "the Secret %s/%s is missing, or lacks %d.private.key: give `hushwire init-site` one endpoint for each replica, and create the Secret from its directory. %s" $namespace $secret . $later) }}
+              {{- fail (printf "the Secret %s/%s is missing, or lacks %d.private.key: give `hushwire init-site` one endpoint for each replica, and create the Secret from its directory. For fewer replicas, set alertmanagerSpec.replicas in your own values. %s" $namespace $secret . $later) }}
             {{- end }}
           {{- end }}
           {{- /* A new stack comes before hushwire's chart, which needs its CRDs. */}}
           {{- if and .Release.IsUpgrade $configMap (not (lookup "v1" "ConfigMap" $namespace $configMap)) }}
             {{- fail (printf "the ConfigMap %s/%s is missing: install hushwire's chart first. %s" $namespace $configMap $later) }}
           {{- end }}
+          {{- $running = (lookup "v1" "ConfigMap" $namespace (default "hushwire" $configMap)).data | default dict }}
+        {{- end }}
 
-          {{- /* The sites share one notification log, so an alert group must not have the same key at two of them. */}}
-          {{- $running := (lookup "v1" "ConfigMap" $namespace (default "hushwire" $configMap)).data | default dict }}
-          {{- $sites := list }}
-          {{- range (get $running "hushwire.toml" | fromToml).peer }}
+        {{- /* The sites share one notification log, so an alert group must not have the same key at two of them. */}}
+        {{- /* The value `peers` has the files that hushwire's chart gets, for a tool that renders without a cluster. */}}
+        {{- $sites := list }}
+        {{- range $source, $text := .Values.peers | default (pick $running "hushwire.toml") }}
+          {{- $file := toString $text | trimPrefix "\ufeff" | fromToml }}
+          {{- if and $.Values.peers (not $file.peer) }}
+            {{- fail (printf "\npeers.%s has no valid [[peer]] block\nPass the file that hushwire's chart gets, with --set-file or fileParameters." $source) }}
+          {{- end }}
+          {{- range $file.peer }}
             {{- if toString .name | hasSuffix "-0" }}{{ $sites = trimSuffix "-0" .name | append $sites }}{{ end }}
           {{- end }}
-          {{- if and (gt (len $sites) 1) (not (.Values.hushwire).sameTargets) }}
-            {{- $site := (get $running "hushwire-site.toml" | fromToml).site }}
-            {{- /* A Prometheus outside the stack has labels that we cannot see. */}}
-            {{- $labels := .Values.prometheus.enabled | ternary list (list "site") }}
-            {{- range $name, $value := .Values.prometheus.prometheusSpec.externalLabels }}
-              {{- if not (without $sites $site | has $value) }}{{ $labels = append $labels $name }}{{ end }}
-            {{- end }}
-            {{- $problem := empty $labels | ternary "Prometheus has no external label of its own" "" }}
+        {{- end }}
+        {{- if and (gt (len $sites) 1) (not (.Values.hushwire).sameTargets) }}
+          {{- $site := (get $running "hushwire-site.toml" | fromToml).site }}
+          {{- /* A Prometheus outside the stack has labels that we cannot see. */}}
+          {{- $labels := .Values.prometheus.enabled | ternary list (list "site") }}
+          {{- range $name, $value := .Values.prometheus.prometheusSpec.externalLabels }}
+            {{- if not (and $site (without $sites $site | has $value)) }}{{ $labels = append $labels $name }}{{ end }}
+          {{- end }}
+          {{- $problem := empty $labels | ternary "Prometheus has no external label of its own" "" }}
 
-            {{- /* Visits each route. A child without group_by inherits it. The routes of another Secret are out of sight. */}}
-            {{- $config := and .Values.alertmanager.tplConfig .Values.alertmanager.stringConfig | default .Values.alertmanager.config }}
-            {{- if kindIs "string" $config }}{{ $config = tpl $config . | fromYaml }}{{ end }}
-            {{- $routes := list }}
-            {{- if and ($config).route (not (or $spec.useExistingSecret $spec.configSecret $spec.alertmanagerConfiguration)) }}
-              {{- $routes = list (deepCopy $config.route | mergeOverwrite (dict "group_by" list)) }}
+          {{- /* Visits each route. A child without group_by inherits it. The routes of another Secret are out of sight. */}}
+          {{- $config := and .Values.alertmanager.tplConfig .Values.alertmanager.stringConfig | default .Values.alertmanager.config }}
+          {{- if kindIs "string" $config }}{{ $config = tpl $config . | fromYaml }}{{ end }}
+          {{- $routes := list }}
+          {{- if and ($config).route (not (or $spec.useExistingSecret $spec.configSecret $spec.alertmanagerConfiguration)) }}
+            {{- $routes = list (deepCopy $config.route | mergeOverwrite (dict "group_by" list)) }}
+          {{- end }}
+          {{- range until (toJson $routes | splitList "{" | len) }}
+            {{- with first $routes }}
+              {{- $routes = default list .routes | compact | concat (rest $routes) }}
+              {{- $isApart := not (kindIs "slice" .group_by) }}
+              {{- range .group_by }}{{ $isApart = or $isApart (eq . "...") (has . $labels) }}{{ end }}
+              {{- if not (or $isApart $problem) }}{{ $problem = printf "group_by %v lacks the site label" .group_by }}{{ end }}
             {{- end }}
-            {{- range until (toJson $routes | splitList "{" | len) }}
-              {{- with first $routes }}
-                {{- $routes = default list .routes | compact | concat (rest $routes) }}
-                {{- $isApart := not (kindIs "slice" .group_by) }}
-                {{- range .group_by }}{{ $isApart = or $isApart (eq . "...") (has . $labels) }}{{ end }}
-                {{- if not (or $isApart $problem) }}{{ $problem = printf "group_by %v lacks the site label" .group_by }}{{ end }}
-              {{- end }}
-            {{- end }}
-            {{- with $problem }}
-              {{- fail (printf "\none site would not page for an alert that two have:\n%s\nGive Prometheus the external label `site: %s`, and add it to every group_by.\nIf all Prometheus servers watch the same targets, set hushwire.sameTargets=true" . $site) }}
-            {{- end }}
+          {{- end }}
+          {{- with $problem }}
+            {{- fail (printf "\none site would not page for an alert that two have:\n%s\nGive Prometheus the external label `site: %s`, and add it to every group_by.\nIf all Prometheus servers watch the same targets, set hushwire.sameTargets=true" . (default "NAME" $site)) }}
           {{- end }}
         {{- end }}

@@ -4,6 +4,8 @@
 # shellcheck shell=bash disable=SC2154 # run.sh sets the variables
 
 readonly REPOSITORY=../gitops
+# Deletes what hushwire adds to the stack's Application or HelmRelease.
+readonly WITHOUT_HUSHWIRE='/hushwire-sidecar\|fileParameters\|name: peers/d'
 
 # two_commits argocd|flux: adds hushwire to a running stack.
 two_commits() {
@@ -11,7 +13,7 @@ two_commits() {
   rm -rf $REPOSITORY
   mkdir -p $REPOSITORY/apps
   echo 'alertmanager: {alertmanagerSpec: {replicas: 2}}' >$REPOSITORY/spare-values.yaml
-  sed /hushwire-sidecar/d "$examples/monitoring.yaml" >$REPOSITORY/apps/monitoring.yaml
+  sed "$WITHOUT_HUSHWIRE" "$examples/monitoring.yaml" >$REPOSITORY/apps/monitoring.yaml
   "sync_$1" monitoring
   rolled_out
   write_names "$stack_release" "$POD"
@@ -57,7 +59,7 @@ rebuilt_with_argocd() {
   sync_argocd hushwire
   check_result
 
-  sed -i /hushwire-sidecar/d $REPOSITORY/apps/monitoring.yaml
+  sed -i "$WITHOUT_HUSHWIRE" $REPOSITORY/apps/monitoring.yaml
   still_waits block:kubernetes-gitops-removed
   sync_argocd monitoring
   guide block:kubernetes-gitops-removed
@@ -110,6 +112,7 @@ two_clusters() {
     commit_stack "$1"
     sync_chart "$1"
     guide block:kubernetes-gitops-ready
+    [[ $1 == flux ]] || argocd_needs_site_label
     "sync_$1" monitoring
   done
   for site in east west; do check_result; done
@@ -126,11 +129,28 @@ two_clusters() {
   done
 }
 
+# Argo CD renders without the cluster, so the guard counts the sites in the Application's files.
+argocd_needs_site_label() {
+  local values=$REPOSITORY/$site-values.yaml peers=(--set-file 'peers.west=west.toml,peers.east=east.toml')
+  local render=(helm template "${STACK[0]}" --values "$REPOSITORY/hushwire/hushwire-sidecar.yaml")
+  mv "$values" labelled.json
+  jq 'del(.alertmanager.config)' labelled.json >"$values"
+  fails 'group_by [namespace] lacks the site label' sync_argocd monitoring
+  [[ -z $(k get alertmanagers --output name) ]] || fail 'a refused sync has created the stack'
+  mv labelled.json "$values"
+
+  # The syncs here have no Prometheus.
+  "${render[@]}" >/dev/null
+  "${render[@]}" "${peers[@]}" --values "$values" >/dev/null
+  fails 'Prometheus has no external label of its own' "${render[@]}" "${peers[@]}"
+  fails 'peers.east has no valid' "${render[@]}" --set peers.east=east.toml
+}
+
 # commit_stack argocd|flux: writes the stack of the current site, with the sidecars and its label.
 commit_stack() {
   local values=$REPOSITORY/$site-values.yaml
   site_values | values_to_json | jq '.alertmanager.alertmanagerSpec.replicas = 2' >"$values"
-  to_json <"config/kubernetes/gitops/$1/monitoring.yaml" |
+  sed '/peers.west/{p; s/west/east/g}' "config/kubernetes/gitops/$1/monitoring.yaml" | to_json |
     jq --slurpfile values "$values" 'select(.kind == "HelmRelease").spec.values = $values[0]' >$REPOSITORY/apps/monitoring.yaml
 }
 
@@ -198,11 +218,12 @@ sync_argocd() {
     chart=("${STACK[@]}")
     [[ -z $path ]] || chart=("$REPOSITORY/$path")
     mapfile -t options < <(jq --raw-output --arg root $REPOSITORY '.helm |
-      "--values=\($root)\(.valueFiles[] | ltrimstr("$values"))", (.fileParameters[]? | "--set-file=\(.name)=\($root)\(.path)")' <<<"$source")
+      "--values=\($root)\(.valueFiles[] | ltrimstr("$values"))",
+      (.fileParameters[]? | "--set-file=\(.name)=\($root)\(.path | ltrimstr("$values"))")' <<<"$source")
     helm template "$(jq --raw-output .metadata.name <<<"$application")" "${chart[@]}" "${options[@]}" --skip-tests \
       --values <(jq '.helm.valuesObject // {}' <<<"$source") \
-      --kube-version 1.30.0 --namespace "$(jq --raw-output .spec.destination.namespace <<<"$application")"
-  done | to_json >all.json
+      --kube-version 1.30.0 --namespace "$(jq --raw-output .spec.destination.namespace <<<"$application")" || exit
+  done | to_json >all.json || return
   # Helm's hooks run before the sync, and are deleted when they have succeeded.
   jq 'select(.metadata.annotations["helm.sh/hook"])' all.json >hooks.json
   jq 'select(.metadata.annotations["helm.sh/hook"] | not)' all.json >"$site-$1.rendered"

@@ -219,6 +219,10 @@ stack_gets_three_replicas() {
   edit_spec "$ON_SLOW_NODE, image: {tag: vendor}"
   copy_files
   init_replicas 1
+  # Our values have two replicas.
+  fails 'set alertmanagerSpec.replicas in your own values' guide block:kubernetes-new-stack
+  k delete secret hushwire
+  edit_spec 'replicas: 1'
   install_new_stack
   guide block:kubernetes-rollout
   guide_part block:kubernetes-check 'wait '

@@ -64,7 +64,8 @@ api_with_tls() {
   edit_spec 'replicas: 2'
   guide block:kubernetes-keys
   copy_files
-  guide block:kubernetes-install
+  fails 'web.tlsConfig prevents the handover' guide block:kubernetes-install
+  guide block:kubernetes-update-stack --set hushwire.exported=true
   check_result
   until_true each logs_once 'no silences are exchanged.*requires TLS'
   guide block:kubernetes-amtool-tls
@@ -87,6 +88,8 @@ persistent_volumes() {
   add_shared_silence
   init_replicas 3
   copy_files
+  # With a volume, the guard accepts a protected API.
+  guide block:kubernetes-update-stack --dry-run=server --set hushwire.skipLookup=true,alertmanager.alertmanagerSpec.listenLocal=true >/dev/null
   guide block:kubernetes-install
   check_result
   until_true each sees 3

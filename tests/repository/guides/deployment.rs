@@ -36,7 +36,7 @@ fn operator_resource_has_the_spec_of_the_stack_values() {
     let resource = format!("{before}&image \"\"{after}");
     let resource = load(&resource);
     let mut spec = resource["spec"].as_mapping().expect("a mapping").clone();
-    spec.retain(|key, _| !matches!(key.as_str(), Some("replicas" | "clusterLabel")));
+    spec.retain(|key, _| key.as_str() != Some("clusterLabel"));
     // That field holds the guard, a template for Helm.
     let mut expected = values["alertmanager"]["alertmanagerSpec"].as_mapping().unwrap().clone();
     expected.retain(|key, _| key.as_str() != Some("additionalConfig"));

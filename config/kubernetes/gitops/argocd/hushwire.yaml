@@ -20,7 +20,7 @@ spec:
         fileParameters:
           # A PreSync hook shows the sidecar to the cluster's admission policies.
           - {name: sidecar, path: /hushwire/hushwire-sidecar.yaml}
-          # One entry for each site and VM.
+          # One entry for each site and VM, here and in the stack's Application.
           - {name: peers.west, path: /hushwire/west.toml}
     - repoURL: https://git.example.org/gitops.git
       path: hushwire

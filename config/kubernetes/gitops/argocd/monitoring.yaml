@@ -1,4 +1,4 @@
-# The second commit: kube-prometheus-stack with the sidecars. Take the two parts marked "Add" into your own Application.
+# The second commit: kube-prometheus-stack with the sidecars. Take the three parts marked "Add" into your own Application.
 # For a new stack, copy the file, and write your repository's URL and the stack's version.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
@@ -20,6 +20,9 @@ spec:
           # Add this file, before your own values.
           - $values/hushwire/hushwire-sidecar.yaml
           - $values/my-values.yaml
+        # Add the same peers as in hushwire's Application. With several sites, the guard then checks the site label.
+        fileParameters:
+          - {name: peers.west, path: $values/hushwire/west.toml}
     # Add your repository as $values. A single `source` becomes the first entry of `sources`.
     - repoURL: https://git.example.org/gitops.git
       ref: values

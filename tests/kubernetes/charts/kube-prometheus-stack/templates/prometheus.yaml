@@ -1,6 +1,6 @@
 {{- define "pods" }}
 {{- range until (ternary 3 2 .root.Values.live) }}
-  {{- $pod := print "alertmanager-" (include "resource" $.root) "-" . }}
+  {{- $pod := print "alertmanager-" (include "kube-prometheus-stack.alertmanager.crname" $.root) "-" . }}
   - targets: ["{{ $pod }}.alertmanager-operated:{{ $.port }}"]
     labels: {namespace: {{ $.root.Release.Namespace }}, pod: {{ $pod }}}
 {{- end }}

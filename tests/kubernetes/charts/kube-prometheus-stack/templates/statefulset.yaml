@@ -1,9 +1,11 @@
 {{- $spec := .Values.alertmanager.alertmanagerSpec }}
-{{- $resource := include "resource" . }}
+{{- $resource := include "kube-prometheus-stack.alertmanager.crname" . }}
 {{- $name := print "alertmanager-" $resource }}
 {{- $defaults := dict "name" $name "clusterLabel" (print .Release.Namespace "/" $resource) "password" .Values.password }}
-{{- /* The real chart shortens the name in the same way. */}}
-{{- define "resource" }}{{ print .Release.Name "-kube-prometheus-stack" | trunc 26 | trimSuffix "-" }}-alertmanager{{ end }}
+{{- /* The real chart has this template, which the guard calls. */}}
+{{- define "kube-prometheus-stack.alertmanager.crname" }}
+{{- print .Release.Name "-kube-prometheus-stack" | trunc 26 | trimSuffix "-" }}-alertmanager
+{{- end }}
 {{- define "generated" }}
 {{- $prefix := trimSuffix "/" .routePrefix }}
 {{- $scheme := empty .web | ternary "HTTP" "HTTPS" }}
@@ -33,6 +35,7 @@ livenessProbe: {httpGet: {path: {{ $prefix }}/-/healthy, port: 9093, scheme: {{ 
 readinessProbe: {httpGet: {path: {{ $prefix }}/-/ready, port: 9093, scheme: {{ $scheme }}, httpHeaders: {{ $headers }}}, timeoutSeconds: 3, failureThreshold: 10, periodSeconds: 2}
 securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 volumeMounts:
+  - {name: config, mountPath: /etc/alertmanager/config, readOnly: true}
   - {name: config-out, mountPath: /etc/alertmanager/config_out, readOnly: true}
   - {name: {{ .name }}-db, mountPath: /alertmanager}
   {{- if or .web .password }}
