@@ -80,6 +80,7 @@ main() {
   # The cut would hit that pair too, and the next series needs its node ports.
   step 'meanwhile, another pair of sites' join later_sites
   in_background cluster_and_vm single
+  in_background held_rollouts held ordered
   step 'the plain manifest is applied without keys' at solo start_plain_manifest
   on_nodes step 'the sites are cut apart' cut_sites
   step 'an invalid and a missing key' fault break_keys
@@ -99,6 +100,7 @@ main() {
   step 'meanwhile, stacks without a Prometheus' join spare_stacks
   step 'meanwhile, one replica gets more' join more_replicas
   step 'meanwhile, two replicas without a volume' join handover
+  step 'meanwhile, rollouts that would lose the silences' join held_rollouts
   on_nodes step 'no plaintext on the nodes' no_plaintext
   printf '\n%d passed, 0 failed\n' "$passed"
 }
@@ -125,6 +127,24 @@ handover() {
   on_nodes step 'a restart hands nothing over' at pair pair_restarts
   on_nodes step 'they lose hushwire in one rollout, with their silences and notification log' at pair pair_loses_hushwire
   on_nodes step 'with a password on the API, no silence leaves the tunnel' at pair api_with_password
+}
+
+held_rollouts() {
+  use_other_names
+  on_nodes step 'a stack has its default of one replica' at held start_default_stack
+  on_nodes step 'a NetworkPolicy that would block the handover stops the installation' at held policy_blocks_api
+  on_nodes step 'the guard refuses values with which the pods hand nothing over' at held guard_keeps_silences
+  on_nodes step 'our values add a replica with the sidecars, and the silence stays' at held default_stack_gets_hushwire
+  on_nodes step 'the uninstall keeps both replicas, and the silence' at held default_stack_loses_hushwire
+  on_nodes step 'the guard accepts a migration behind a protected API' at held guard_accepts_migration
+  on_nodes step 'with the wrong keys, the rollout waits, and the waiting pod pages' at held wrong_keys_hold_rollout
+  on_nodes step 'with the right keys, it continues, and the silence stays' at held right_keys_continue_rollout
+  on_nodes step "sidecars that miss the launcher's wait keep the silences" at held sidecars_miss_the_wait
+  on_nodes step 'a new cluster label keeps the silences, through the tunnel' at held label_changes
+  POD=alertmanager
+  on_nodes step "with wrong values, the community's chart waits, and its Service pages" at ordered wrong_values_hold_ordered_rollout
+  on_nodes step 'with the right values, it continues once the waiting pod is deleted' at ordered deleted_pod_continues_ordered_rollout
+  on_nodes step 'a pod stops waiting when its predecessor is lost' at ordered lost_predecessor_ends_wait
 }
 
 spare_stacks() {

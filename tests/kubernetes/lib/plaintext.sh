@@ -28,6 +28,15 @@ no_plaintext_so_far() {
   [[ $(count_plaintext) == 0 ]] || fail 'the nodes have seen gossip outside the tunnel'
 }
 
+# Captures the requests to the APIs on the nodes of the cluster west, and their responses, into api1 and api2.
+capture_apis() {
+  local node
+  for node in 1 2; do
+    on-node $node timeout $((10 * TIMEOUT)) tcpdump -Z root -lnAi any 'tcp port 9093' >"api$node" 2>"tcpdump$node" &
+    until_true grep --quiet listening "tcpdump$node"
+  done
+}
+
 no_plaintext() {
   if grep . plaintext? | grep --invert-match --word-regexp --fixed-strings "$(recorded_addresses solo live spare stored plain)"; then
     fail 'the nodes have seen gossip outside the tunnel'

@@ -35,6 +35,10 @@ set_image() {
   sed -i "s|: &image .*|: \&image $1|" "${2:-$site-sidecar.yaml}"
 }
 
+shorten_launcher_wait() {
+  sed -i 's/--wait=60/--wait=5/' "$site-sidecar.yaml"
+}
+
 # Prints the values of "Label the site" for the current site.
 site_values() {
   guide_block block:kubernetes-site-values | sed "s/west/$site/"
@@ -182,9 +186,14 @@ uninstall_from_stack() {
 
 # guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.
 guard_refuses() {
-  sed "$2" spare-sidecar.yaml >ours.yaml
+  sed "$2" "$site-sidecar.yaml" >ours.yaml
   echo "alertmanager: {alertmanagerSpec: {${3-}}}" >own.yaml
   fails "$1" with_values ours.yaml own.yaml
+}
+
+# guard_accepts [ARGUMENT...]: expects that the files of the last refusal pass now, and prints the result.
+guard_accepts() {
+  with_values ours.yaml own.yaml --dry-run=server "$@"
 }
 
 # with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: updates the stack with other files than the site's.

@@ -65,7 +65,7 @@ add_host() {
 }
 
 has_community_chart() {
-  [[ $site == solo || $site == lone ]]
+  [[ $site == solo || $site == lone || $site == ordered ]]
 }
 
 k() {

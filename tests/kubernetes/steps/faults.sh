@@ -29,7 +29,7 @@ repair() {
 
 # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
 shorten_wait() {
-  sed -i 's/--wait=60/--wait=5/' west-sidecar.yaml
+  shorten_launcher_wait
   roll_out
   until_true everywhere sees 4
   until_true everywhere has_silence

@@ -76,8 +76,3 @@ guard_below_an_umbrella() {
   helm template umbrella -f indented.yaml | grep '"name":"hushwire"'
   fails 'Helm replaces lists' helm template umbrella -f indented.yaml --set-json 'kube-prometheus-stack.alertmanager.alertmanagerSpec.volumes=[]'
 }
-
-# guard_accepts [ARGUMENT...]: expects that the files of the last refusal pass now, and prints the result.
-guard_accepts() {
-  with_values ours.yaml own.yaml --dry-run=server "$@"
-}

@@ -111,17 +111,14 @@ pair_loses_hushwire() {
 # One plain replica with an open gossip port becomes two with hushwire, and then two without. The plain pods that gossip with
 # each other have no silence by then, so no packet on a node may have one.
 api_with_password() {
-  local node secret=behind-a-password
+  local secret=behind-a-password
   # shellcheck disable=SC2016 # a bcrypt hash of "password"
   k create secret generic web --from-literal 'config.yml=basic_auth_users: {a: "$2b$04$J/W6dEYtzi/OBbZxiu79h.vVxoZdXieTrm3AC9huKaa8l/HmI39Be"}'
   edit values $'prometheus: {enabled: false}\npassword: true'
   edit_spec 'forceEnableClusterMode: true'
   install_stack
   record_plain_pods
-  for node in 1 2; do
-    on-node $node timeout $((10 * TIMEOUT)) tcpdump -Z root -lnAi any 'tcp port 9093' >"api$node" 2>"tcpdump$node" &
-    until_true grep --quiet listening "tcpdump$node"
-  done
+  capture_apis
 
   user=a:password@ add_silence "$POD-0" $secret
   with_password block:kubernetes-export
