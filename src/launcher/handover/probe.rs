@@ -15,8 +15,7 @@ use crate::alertmanager::observe::api;
 
 /// How often to ask the other pod again. One lost response must not let the rollout continue.
 const RETRIES: u32 = 2;
-/// How often to ask this pod again. Each failed probe is an event, and the kubelet drops most of a
-/// pod's events after the first 25. So a slow start must leave some for the message that matters.
+/// How often to ask this pod again, so that an ordinary start causes no warning in its events.
 const OWN_RETRIES: u32 = 14;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -31,21 +30,24 @@ pub(crate) fn check() -> Result<(), String> {
     let Ok(theirs) = count_with_retry(lower, RETRIES) else { return Ok(()) };
 
     let own = [Ipv4Addr::LOCALHOST.into(), pod.address];
-    match count_with_retry(&own.map(|ip| SocketAddr::new(ip, DEFAULT_API_PORT))[..], OWN_RETRIES) {
-        Ok(own) if own < theirs => Err(format!(
-            "the rollout waits, because this pod lacks silences\n\
-             It has {own}, and replica {ordinal} has {theirs}. Its Alertmanager runs, and can page.\n\
-             The logs of its containers show the cause, such as a wrong Secret. Fix that,\n\
-             or export the silences of replica {ordinal} and import them here.\n\
-             After a change of values, delete this pod, or it may never be replaced."
-        )),
-        Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(format!(
-            "the rollout waits until Alertmanager answers on port {DEFAULT_API_PORT}\n\
-             If that takes over a minute, the logs of this pod's containers show the cause.\n\
-             After a change of values, delete this pod, or it may never be replaced."
-        )),
-        _ => Ok(()),
-    }
+    let own = own.map(|ip| SocketAddr::new(ip, DEFAULT_API_PORT));
+    let state = match count_with_retry(&own[..], OWN_RETRIES) {
+        Ok(own) if own < theirs => format!("It has {own}, and replica {ordinal} has {theirs}."),
+        Err(error) if error.kind() != ErrorKind::PermissionDenied => {
+            format!("Its Alertmanager does not answer on port {DEFAULT_API_PORT} yet.")
+        }
+        _ => return Ok(()),
+    };
+    // The first failure must give all the advice: the kubelet drops most of a pod's warnings after
+    // 25, which Alertmanager's own probes can use up while the launcher waits.
+    Err(format!(
+        "the rollout waits until this pod has the silences of replica {ordinal}\n\
+         {state}\n\
+         Alertmanager starts and pages even without them. If this lasts, the logs of\n\
+         the pod's containers show the cause, such as a wrong Secret. Fix that, or\n\
+         export the silences of replica {ordinal} and import them here.\n\
+         After a change of values, delete this pod, or it may never be replaced."
+    ))
 }
 
 /// Like [`count`], but retries unless the API is protected.

@@ -89,7 +89,7 @@ run_alone() {
 
 # is_waiting POD: succeeds if it holds a rollout back, and `kubectl describe` says why and what to do.
 is_waiting() {
-  k describe pod "$1" >described && grep 'rollout waits, because this pod lacks silences' described &&
+  k describe pod "$1" >described && grep 'rollout waits until this pod has the silences' described &&
     grep 'After a change of values, delete this pod' described && k wait "pod/$1" --for condition=Ready=false --timeout 0
 }
 

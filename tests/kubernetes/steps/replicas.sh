@@ -182,6 +182,7 @@ replica_without_key() {
   sleep 150
   for name in prometheus-plain prometheus-operated; do until_true is_notified HushwireMemberAlone "$name"; done
   notified | jq --exit-status 'map(select(.alertname == "HushwireMemberAlone").pod) | debug | unique == ["alertmanager-3"]'
+  is_waiting alertmanager-3 || fail 'the pod has stopped waiting'
   has_sent_page alertmanager-3 "$start" || fail 'the waiting pod has not paged'
   note "paged $(notified | jq "map(select(.alertname == \"HushwireMemberAlone\").time) | min - $start") s after the upgrade"
 }

@@ -382,7 +382,8 @@ fn probe_waits_for_its_own_api_unless_that_is_protected() {
     assert_eq!(higher.probe(), Ok(()));
     filter(lab.machine(2), "input", "tcp dport 9093 reject with tcp reset");
     let message = higher.probe().expect_err("a failure");
-    assert!(message.contains("until Alertmanager answers on port 9093"), "{message}");
+    assert!(message.contains("does not answer on port 9093"), "{message}");
+    assert!(message.contains("After a change of values, delete this pod"), "{message}");
 }
 
 #[test]
