@@ -5,7 +5,6 @@
 //! later. In a StatefulSet's pod it also stays, for the handover of the state. The launcher has no
 //! key and needs no capability.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -60,7 +59,7 @@ pub(crate) struct Launcher {
 impl Launcher {
     /// Waits up to `wait` for the overlay, and then runs Alertmanager. Returns only with an error,
     /// such as when Alertmanager cannot be executed.
-    pub(crate) fn run(&self, wait: Duration) -> io::Result<Infallible> {
+    pub(crate) fn run(&self, wait: Duration) -> io::Result<!> {
         // Go prints its stacks on SIGABRT, which the launcher would otherwise ignore as process 1.
         let signals = STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain([Signal::ABORT]);
         let signals = Blocked::new(signals)?;

@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to repeat a failed rehearsal, to see whether the operator has fixed the error.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for a signal once the overlay no longer needs polling.
-const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+const IDLE_INTERVAL: Duration = Duration::from_hours(1);
 /// The time for Alertmanager to save its state before the restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often to check whether a wrapper's child has exited. We get no SIGCHLD for a grandchild.

@@ -22,7 +22,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long Alertmanager keeps reconnecting to a failed member. This is short because a member that
 /// restarts without a leave message still counts as failed, and is sent the full state at each
 /// reconnect. After the timeout, Alertmanager still tries each `--cluster.peer` every 15 s.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
+const RECONNECT_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns a flag for each timer that `operator_flags` does not set.
 pub(crate) fn missing(operator_flags: &Flags) -> Vec<String> {

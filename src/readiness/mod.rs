@@ -43,7 +43,7 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Alertmanager's default timers. A new member settles after polling its member list five times,
 /// ten gossip intervals apart.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(200);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(1);
 const SETTLE_INTERVALS: u32 = 50;
 
 const TLS_REFUSAL: &str =

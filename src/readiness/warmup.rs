@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn resend_counts_from_the_start_or_else_from_the_first_poll() {
-        let warmup = &mut Warmup::new(Duration::from_secs(60));
+        let warmup = &mut Warmup::new(Duration::from_mins(1));
         assert_eq!(poll(warmup, 20.5, ULID, None), "needs another 40 s for Prometheus to resend");
         assert_eq!(poll(warmup, 61.0, ULID, None), "");
         assert_eq!(
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn resend_counts_only_while_the_local_api_is_open() {
-        let warmup = &mut Warmup::new(Duration::from_secs(60));
+        let warmup = &mut Warmup::new(Duration::from_mins(1));
         poll(warmup, 30.0, ULID, Some(Api::Silent));
         let pending = poll(warmup, 70.5, ULID, Some(Api::Ready));
         assert_eq!(pending, "needs another 20 s for Prometheus to resend");
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn slow_reply_does_not_restart_the_resend_interval() {
         for api in [Api::Silent, Api::NotFound] {
-            let warmup = &mut Warmup::new(Duration::from_secs(60));
+            let warmup = &mut Warmup::new(Duration::from_mins(1));
             poll_with(warmup, 30.0, ULID, Some(api), true);
             assert_eq!(poll(warmup, 61.0, ULID, Some(Api::Ready)), "", "{api:?}");
         }

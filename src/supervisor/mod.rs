@@ -14,7 +14,6 @@ mod state_lock;
 mod tunnel;
 
 use std::collections::HashSet;
-use std::convert::Infallible;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -63,7 +62,7 @@ pub(crate) fn run(
     lock: &Path,
     manager: &Manager,
     deployment: &Deployment,
-) -> io::Result<Infallible> {
+) -> io::Result<!> {
     spawn::keep_exit_statuses();
     let signals = Blocked::new(STOP_SIGNALS.into_iter().chain(OTHER_SIGNALS).chain(RARE_SIGNALS))?;
     spawn::supervise(signals.unblock_in(&mut up));

@@ -17,7 +17,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(5800);
 const MAX_DURATION: Duration = Duration::from_secs(5);
 /// How long one short pause counts as proof of frequent exchanges. It expires in case Alertmanager
 /// has restarted with other flags, and we have not noticed.
-const EVIDENCE_TTL: Duration = Duration::from_secs(300);
+const EVIDENCE_TTL: Duration = Duration::from_mins(5);
 
 /// The local port and the remote address of a TCP connection.
 pub(super) type Connection = (u16, SocketAddr);

@@ -39,7 +39,7 @@ const FAILBACK_DELAY: Duration = Duration::from_secs(30);
 const TRIAL_INTERVAL: Duration = REKEY_AFTER_TIME;
 /// How long we avoid an endpoint that was losing datagrams. The time is long, because a brief trial
 /// of that endpoint often succeeds despite the loss, and would move us back.
-const LOSSY_HOLD_DOWN: Duration = Duration::from_secs(600);
+const LOSSY_HOLD_DOWN: Duration = Duration::from_mins(10);
 /// A gap in the peer's counters adds this to the loss score, and a datagram in order subtracts 1.
 /// So the score rises above about 9 % loss, and a short outage counts only once.
 const GAP_PENALTY: u32 = 10;

@@ -9,9 +9,9 @@
 use std::time::{Duration, Instant};
 
 /// A session is not used after this age (section 6.1 of the paper).
-pub(super) const REJECT_AFTER_TIME: Duration = Duration::from_secs(180);
+pub(super) const REJECT_AFTER_TIME: Duration = Duration::from_mins(3);
 /// The initiator of a session starts the next handshake when it sends after this age (section 6.2).
-pub(super) const REKEY_AFTER_TIME: Duration = Duration::from_secs(120);
+pub(super) const REKEY_AFTER_TIME: Duration = Duration::from_mins(2);
 /// An initiator that only receives starts the next handshake after this age, before the session
 /// expires (section 6.2).
 pub(super) const REKEY_AFTER_TIME_RECEIVING: Duration =

@@ -7,6 +7,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
@@ -49,7 +50,7 @@ fn overlay(peers: u8) -> Overlay {
 /// Applies an overlay, which must come up.
 fn bring_up(reconciler: &mut Reconciler) {
     let state = reconciler.apply();
-    assert!(matches!(state, State::Up), "{state:?}");
+    assert_matches!(state, State::Up);
 }
 
 /// Waits until the kernel has added the route of the IPv6 address, which it does after the call.
@@ -449,7 +450,7 @@ fn interface_in_another_namespace_does_not_keep_it_alive() {
         wait_for("the end of the namespace", seconds(5), || {
             (!machine.has_interface("outside")).then_some(())
         });
-        assert!(matches!(machine.inside(|| reconciler.apply()), State::Down(_)));
+        assert_matches!(machine.inside(|| reconciler.apply()), State::Down(_));
         add();
     }
 }
@@ -459,7 +460,7 @@ fn interface_in_another_namespace_does_not_keep_it_alive() {
 fn rules_and_routes_that_no_hushwire_needs_are_removed() {
     let machine = Machine::new("machine");
     let mut reconciler = Reconciler::new(overlay(2), NetnsTarget::Own, None);
-    assert!(matches!(machine.inside(|| reconciler.apply()), State::Up));
+    assert_matches!(machine.inside(|| reconciler.apply()), State::Up);
     let own = || {
         let rules =
             ["rule", "-6 rule", "route show type unreachable", "-6 route show type unreachable"];

@@ -1,6 +1,7 @@
 //! The scripts of the build on other machines than ours: without sudo, apt or git's history, and
 //! with the settings of a used laptop.
 
+use std::assert_matches;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -170,7 +171,7 @@ fn values<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
 #[test]
 fn workflows_name_one_exact_version_of_rust() {
     let images = values(include_str!("../../.github/workflows/test.yml"), "image: rust:");
-    assert!(matches!(images[..], [image] if image.split('.').count() == 3), "{images:?}");
+    assert_matches!(images[..], [image] if image.split('.').count() == 3);
     assert_eq!(values(include_str!("../../.github/workflows/weekly.yml"), "image: rust:"), images);
 }
 

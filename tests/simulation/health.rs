@@ -1,5 +1,6 @@
 //! The state that a device reports of its peer when packets no longer pass, and how soon it does.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use hushwire::internals::tunnel::{Health, PrivateKey, Trouble};
@@ -135,7 +136,7 @@ fn peer_whose_clock_was_set_back_reconnects() {
 fn peer_whose_clock_was_set_back_is_named_until_it_is_right() {
     let mut net = with_clock_set_back(false);
     let found = health(&net.wire)[0].trouble;
-    assert!(matches!(found, Some(Trouble::ClockSetBack(3599..=3606))), "{found:?}");
+    assert_matches!(found, Some(Trouble::ClockSetBack(3599..=3606)));
     net.fate = Box::new(|from_a, datagram| match (from_a, kind(datagram)) {
         (true, "initiation") => Delivery::Lose,
         _ => Delivery::Deliver,

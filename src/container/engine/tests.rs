@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixListener;
 use std::thread;
@@ -38,9 +39,9 @@ fn process_counts_if_docker_still_names_it_after_it_was_found() {
     let own = std::process::id();
     assert_eq!(find_with(name(), vec![inspected(own); 2]), Ok(own as i32));
     let restarted = find_with(name(), vec![inspected(own), inspected(1)]);
-    assert!(matches!(restarted, Err(Absent::Unknown(_))), "{restarted:?}");
+    assert_matches!(restarted, Err(Absent::Unknown(_)));
     let ended = find_with(name(), vec![inspected(own), inspected(0)]);
-    assert!(matches!(ended, Err(Absent::NotRunning(_))), "{ended:?}");
+    assert_matches!(ended, Err(Absent::NotRunning(_)));
 }
 
 #[test]
@@ -85,7 +86,7 @@ fn reason_says_what_to_do() {
 fn ambiguous_answer_leaves_open_whether_the_container_runs() {
     for answer in [reply("200 OK", r#"[{"Id":"1"},{"Id":"2"}]"#), reply("404 Not Found", "")] {
         let found = find_with(Selector::Name("ours/am".to_owned()), vec![answer]);
-        assert!(matches!(found, Err(Absent::Unknown(_))), "{found:?}");
+        assert_matches!(found, Err(Absent::Unknown(_)));
     }
 }
 

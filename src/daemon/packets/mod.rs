@@ -613,6 +613,6 @@ mod tests {
             drop(handle);
             ended.send(())
         });
-        end.recv_timeout(Duration::from_secs(60)).expect("the loop goes on with other work");
+        end.recv_timeout(Duration::from_mins(1)).expect("the loop goes on with other work");
     }
 }

@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn timer_is_readable_from_its_last_time_on() {
-        const HOUR: Duration = Duration::from_secs(3600);
+        const HOUR: Duration = Duration::from_hours(1);
         let (now, mut timer) = (Instant::now(), Timer::new().unwrap());
         let mut is_readable = |deadline, wait: i64| {
             timer.set(now, deadline);

@@ -11,7 +11,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the warning about a member outside the overlay stays after the last gossip to such a
 /// member. Such gossip can be rare: in a large cluster, Alertmanager probes each member only now
 /// and then.
-const STRAY_TTL: Duration = Duration::from_secs(60);
+const STRAY_TTL: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(super) struct MemberWatch {

@@ -23,7 +23,7 @@ use crate::overlay::foreign;
 ///
 /// The route must expire, because it hides any route of another interface to that address. Such a
 /// route means that the address is used for something else, and must be unblocked.
-const ROUTE_TTL: Duration = Duration::from_secs(120);
+const ROUTE_TTL: Duration = Duration::from_mins(2);
 
 /// Keeps the blocked prefixes up to date as other interfaces are added and removed.
 pub(super) struct BlockedPrefixes {

@@ -193,7 +193,7 @@ mod tests {
     fn pause_of_the_machine_is_no_silence_of_the_worker() {
         let (limit, mut silence) = (Duration::from_secs(2), Silence::default());
         silence.add(CHECK_INTERVAL);
-        silence.add(Duration::from_secs(60));
+        silence.add(Duration::from_mins(1));
         assert!(!silence.exceeds(limit), "{silence:?}");
         (0..4).for_each(|_| silence.add(CHECK_INTERVAL));
         assert!(silence.exceeds(limit), "{silence:?}");

@@ -51,7 +51,7 @@ mod tests {
         let scanned_at = |time| ScanSchedule { last_scan: Some(time), ..ScanSchedule::default() };
         // Put the last scan in the future, so that the next scan cannot become due on a slow
         // machine.
-        let mut fresh = scanned_at(Instant::now() + Duration::from_secs(3600));
+        let mut fresh = scanned_at(Instant::now() + Duration::from_hours(1));
         let mut old = scanned_at(Instant::now() - BUSY_SCAN_INTERVAL);
         fresh.on_host_change();
         old.on_host_change();

@@ -35,7 +35,7 @@ const MAX_UNKNOWN_KEYS: usize = 100;
 const MAX_OUTAGES_LEN: usize = 1000;
 /// How long after a start or reload a peer may stay silent without a warning. During a rollout, the
 /// peer may not have the new configuration yet.
-const STARTUP_GRACE: Duration = Duration::from_secs(60);
+const STARTUP_GRACE: Duration = Duration::from_mins(1);
 const NO_ROUTE: &str = "this machine has no route to any peer: waiting for its network";
 
 pub(super) struct Monitor {

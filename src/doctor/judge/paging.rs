@@ -18,7 +18,7 @@ use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT, forgets_failed
 use crate::text::{self, duration};
 
 /// Alertmanager's default.
-const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_secs(300);
+const DEFAULT_GROUP_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The size of a cluster.
 struct ClusterSize {

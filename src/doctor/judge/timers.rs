@@ -14,7 +14,7 @@ use crate::launcher::timers;
 
 const PROBE: &str = "--cluster.probe-interval";
 const PUSH_PULL: &str = "--cluster.pushpull-interval";
-const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_secs(60);
+const DEFAULT_PUSH_PULL_INTERVAL: Duration = Duration::from_mins(1);
 /// The traffic above which a longer interval is suggested, in bytes per second. It amounts to 9 GB
 /// a day.
 const TRAFFIC_THRESHOLD: f64 = 100e3;

@@ -27,7 +27,7 @@ use crate::sys::parallel;
 /// How often to try the API of a member that is starting. Once it answers, the pod may become
 /// ready, and Kubernetes then stops the next pod.
 const START_INTERVAL: Duration = Duration::from_millis(20);
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// The shortest pause between two copies of a pod's state, which goes on changing.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_secs(5);

@@ -11,7 +11,7 @@ use crate::alertmanager::membership::Membership;
 use crate::config::DEFAULT_GOSSIP_PORT;
 
 /// Alertmanager's default for `--data.retention`.
-const DEFAULT_RETENTION: Duration = Duration::from_secs(120 * 3600);
+const DEFAULT_RETENTION: Duration = Duration::from_hours(120);
 
 /// What a handover must know about the member and its StatefulSet.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 //!
 //! `tests/machines/containers/` has the same with Docker and podman.
 
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use crate::daemon::fake_docker::{Answer, Docker, HEAD};
@@ -93,7 +94,7 @@ fn missing_container_is_a_warning_only_if_it_stays_missing() {
         Some(tunnel.process().log()).filter(|log| log.contains("WARN detached"))
     });
     let lines: Vec<_> = log.lines().filter(|line| line.contains("no container am")).collect();
-    assert!(matches!(lines[..], [info, _] if info.contains("INFO")), "{log}");
+    assert_matches!(lines[..], [info, _] if info.contains("INFO"), "{log}");
 }
 
 #[test]

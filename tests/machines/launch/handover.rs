@@ -3,6 +3,7 @@
 //!
 //! Machine N is the pod `alertmanager-main-(N-1)`. scripts/kubernetes.sh tests whole rollouts.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -99,7 +100,7 @@ impl<'lab> Pod<'lab> {
             "annotations": {"ticket": "7"},
         });
         let answer = self.request("POST", "/api/v2/silences", &silence.to_string());
-        assert!(matches!(answer, Some((200, _))), "{answer:?}");
+        assert_matches!(answer, Some((200, _)));
     }
 
     fn expire_first_silence(&self) {
@@ -303,7 +304,7 @@ fn failed_handover_is_logged_once_and_names_the_export() {
     for failure in ["take the silences of", "give the silences to"] {
         let text = format!("cannot {failure} alertmanager-main-0");
         let lines: Vec<_> = log.lines().filter(|line| line.contains(&text)).collect();
-        assert!(matches!(lines[..], [line] if line.contains(EXPORT)), "{log}");
+        assert_matches!(lines[..], [line] if line.contains(EXPORT), "{log}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! hushwire closes its file descriptors, and can pass on all that a worker needs.
 
+use std::assert_matches;
 use std::fs;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
@@ -32,7 +33,7 @@ fn removed_overlays_leave_no_descriptor() {
         let before = open_descriptors();
         for _ in 0..50 {
             let mut reconciler = Reconciler::new(overlay.clone(), NetnsTarget::Own, None);
-            assert!(matches!(reconciler.apply(), State::Up));
+            assert_matches!(reconciler.apply(), State::Up);
             reconciler.remove();
             let _udp = Udp::bind(0, 0).unwrap();
             Paths::open(0).mtu("127.0.0.1:9".parse().unwrap()).unwrap();

@@ -167,6 +167,8 @@ async fn read_initiation(socket: &mut TcpStream) -> Option<[u8; INITIATION_LEN a
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::AsyncWriteExt;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
@@ -175,7 +177,7 @@ mod tests {
     use crate::daemon::packets::{Handle, start};
     use crate::tunnel::{Device, DropReason, KEY_LEN};
 
-    const LIMIT: Duration = Duration::from_secs(60);
+    const LIMIT: Duration = Duration::from_mins(1);
 
     /// Returns a packet loop, its connection, and the other end, which has sent these bytes.
     async fn connected(bytes: &[u8]) -> (Handle, TcpConnection, TcpStream) {
@@ -231,6 +233,6 @@ mod tests {
             initiations_until_refusal(&many[..100]),
         );
         // A busy machine may reach the timeout before the second initiation.
-        assert!(matches!(counts, (1..=2, 0, 0)), "{counts:?}");
+        assert_matches!(counts, (1..=2, 0, 0));
     }
 }

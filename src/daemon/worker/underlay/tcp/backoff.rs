@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn standby_is_dialed_at_once_when_udp_returns() {
         let (start, mut backoff) = (Instant::now(), Backoff::default());
-        let now = start + Duration::from_secs(600);
+        let now = start + Duration::from_mins(10);
         backoff.set_needed(true);
         backoff.record(start, false);
         backoff.record(now, false);
