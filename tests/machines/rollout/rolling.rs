@@ -226,7 +226,8 @@ fn encoded_silence(number: u32) -> Vec<u8> {
 mod timed {
     use super::*;
 
-    /// The state has 30 MB. The limit also counts the untouched stacks of the threads.
+    /// Each state has 30 MB. The limit lets a decoder hold one, but no process both. It also counts
+    /// the untouched stacks of the threads.
     #[test]
     fn large_state_is_compared_in_little_memory() {
         let lab = Lab::new(2);
@@ -242,7 +243,7 @@ mod timed {
         all[1].silence("only here");
         let config = tunnels[0].config_path().display().to_string();
         let wait = [
-            "--data=16000000",
+            "--data=50000000",
             HUSHWIRE,
             "wait",
             "--config",
