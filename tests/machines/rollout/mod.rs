@@ -3,6 +3,7 @@
 //! - [`tunnels`]: what `wait --tunnels` says before it moves
 //! - [`joined`]: what `wait --joined`, `doctor` and the log say while it moves by a rolling restart
 //! - [`standing`]: what `check --json` tells automation on the way
+//! - [`verdicts`]: what the commands answer in the same situation, side by side
 //! - [`switch`]: it moves while all members but one are stopped, as with Ansible's `switch.yml`,
 //!   and back
 //! - [`migration`]: it moves in three steps, while [`alerts`] fire
@@ -18,3 +19,4 @@ mod rolling;
 mod standing;
 mod switch;
 mod tunnels;
+mod verdicts;
