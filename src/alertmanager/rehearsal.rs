@@ -11,16 +11,16 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::thread::sleep;
 use std::time::Duration;
 
 use crate::alertmanager::flags::{Flags, LISTEN, WEB_LISTEN};
 use crate::alertmanager::observe::discover::Process;
 use crate::sys::kill_on_parent_exit;
+use crate::sys::poll::poll_until;
 use crate::sys::timed_stream::TimedStream;
 
-/// How many times to poll the copy. If it has not failed by then, a restart counts as safe.
-const MAX_POLLS: usize = 200;
+/// If the copy has not failed within this time, a restart counts as safe.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The copy's `--storage.path`. This directory exists in every image and holds no snapshot, and not
@@ -90,24 +90,18 @@ fn start_copy(
 /// returns `None` if the copy's status or log cannot be read, which does not prove that a restart
 /// would fail.
 fn wait_for_failure(copy: &mut Child, api_address: SocketAddr) -> Option<String> {
-    for _ in 0..MAX_POLLS {
-        sleep(POLL_INTERVAL);
-        if let Some(status) = copy.try_wait().ok()? {
-            let mut log = Vec::new();
-            copy.stderr.take()?.read_to_end(&mut log).ok()?;
-            let log = String::from_utf8_lossy(&log);
+    poll_until(TIMEOUT, POLL_INTERVAL, |_| {
+        (!matches!(copy.try_wait(), Ok(None)) || is_serving(api_address)).then_some(())
+    })?;
+    let status = copy.try_wait().ok()??;
+    let mut log = Vec::new();
+    copy.stderr.take()?.read_to_end(&mut log).ok()?;
+    let log = String::from_utf8_lossy(&log);
 
-            // A sandbox may hide `/proc`, and with it `STORAGE_PATH`. That error affects only the
-            // copy.
-            let lacks_storage = log.contains("create data directory");
-            let was_killed = status.code().is_none();
-            return (!lacks_storage && !was_killed).then(|| first_error(&log));
-        }
-        if is_serving(api_address) {
-            break;
-        }
-    }
-    None
+    // A sandbox may hide `/proc`, and with it `STORAGE_PATH`. That error affects only the copy.
+    let lacks_storage = log.contains("create data directory");
+    let was_killed = status.code().is_none();
+    (!lacks_storage && !was_killed).then(|| first_error(&log))
 }
 
 /// Returns true if the HTTP server responds. Go's server answers `OPTIONS *` without calling

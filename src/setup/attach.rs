@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::thread::sleep;
 use std::time::Duration;
 
 use super::uninstall::overlay_addresses;
@@ -15,12 +14,13 @@ use crate::alertmanager::live_cluster::quick_restart;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::systemd::Service;
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
+use crate::sys::poll::poll_until;
 use crate::sys::systemd::systemctl;
 use crate::text::shell;
 
-/// How many times to poll for the API of a restarted Alertmanager. The limit is high because,
-/// without the launcher's flags, Alertmanager first waits 10 s for each absent peer.
-const MAX_POLLS: usize = 1000;
+/// How long to wait for the API of a restarted Alertmanager. Without the launcher's flags,
+/// Alertmanager first waits 10 s for each absent peer.
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many different Alertmanager processes during one start indicate a crash loop. Two are
 /// normal, because the launcher may restart Alertmanager once.
@@ -106,15 +106,10 @@ pub(crate) fn apply(
 /// Loads a service, after waiting for any restart in progress. systemd continues a restart even if
 /// the command that requested it was killed.
 pub(crate) fn load_settled(name: &str) -> io::Result<Service> {
-    let mut service = Service::load(name)?;
-    for _ in 0..MAX_POLLS {
-        if !service.is_in_transition() {
-            break;
-        }
-        sleep(POLL_INTERVAL);
-        service = Service::load(name)?;
-    }
-    Ok(service)
+    let is_settled =
+        |loaded: &io::Result<Service>| !loaded.as_ref().is_ok_and(Service::is_in_transition);
+    poll_until(START_TIMEOUT, POLL_INTERVAL, |_| Some(Service::load(name)).filter(is_settled))
+        .unwrap_or_else(|| Service::load(name))
 }
 
 /// Returns true if an earlier `attach`, finished or not, has put a service's record or its process
@@ -332,20 +327,21 @@ fn restart_and_verify(
 
 fn wait_for_start(name: &str) -> io::Result<Started> {
     let mut processes = BTreeSet::new();
-    for _ in 0..MAX_POLLS {
-        sleep(POLL_INTERVAL);
+    let mut check = || {
         let service = Service::load(name)?;
         let process = service.alertmanager();
         if let Some(started) = process.and_then(Started::observe) {
-            return Ok(started);
+            return Ok(Some(started));
         }
 
         processes.extend(process.map(|process| process.pid));
-        if service.has_exited() || processes.len() >= CRASH_LOOP_THRESHOLD {
-            return Err(io::Error::other(format!("{name} does not stay up")));
+        match service.has_exited() || processes.len() >= CRASH_LOOP_THRESHOLD {
+            true => Err(io::Error::other(format!("{name} does not stay up"))),
+            false => Ok(None),
         }
-    }
-    Err(io::Error::other(format!("the API of {name} does not answer")))
+    };
+    poll_until(START_TIMEOUT, POLL_INTERVAL, |_| check().transpose())
+        .unwrap_or_else(|| Err(io::Error::other(format!("the API of {name} does not answer"))))
 }
 
 /// Returns advice on which line of a wrapper to change. We cannot rewrite the flags from outside,

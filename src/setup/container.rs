@@ -3,7 +3,6 @@
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -21,6 +20,7 @@ use crate::setup::unit::transaction::{Transaction, state_file};
 use crate::setup::unit::{Unit, firewall};
 use crate::sys::command;
 use crate::sys::namespace::Namespace;
+use crate::sys::poll::poll_until;
 use crate::tunnel::PublicKey;
 
 const DROP_IN: &str = include_str!("../../config/systemd/hushwire.service.d/container.conf");
@@ -31,7 +31,7 @@ const RECORD: &str = ".attach";
 /// command finish the cleanup.
 const LEAVING_SUFFIX: &str = ".leaving";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const MAX_POLLS: usize = 100;
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// hushwire's service, and its shared configuration, without the override in the file
 /// `hushwire.netns`.
@@ -250,23 +250,20 @@ impl Host {
     /// stopped container needs no interface.
     fn verify(&self, netns: Option<&Netns>) -> io::Result<()> {
         let mut problem = String::new();
-        for _ in 0..MAX_POLLS {
+        let verified = poll_until(VERIFY_TIMEOUT, POLL_INTERVAL, |_| {
             let Some(status) = self.status() else {
                 problem = "hushwire does not answer".to_owned();
-                sleep(POLL_INTERVAL);
-                continue;
+                return None;
             };
             if !has_loaded_files(&status, netns) {
                 let error = io::Error::other("hushwire has not accepted its files");
-                return Err(self.with_log(&error));
+                return Some(Err(self.with_log(&error)));
             }
-            match interface_problem(&status, netns) {
-                Some(reason) => problem = reason,
-                None => return Ok(()),
-            }
-            sleep(POLL_INTERVAL);
-        }
-        Err(io::Error::other(problem))
+            let Some(reason) = interface_problem(&status, netns) else { return Some(Ok(())) };
+            problem = reason;
+            None
+        });
+        verified.unwrap_or_else(|| Err(io::Error::other(problem)))
     }
 
     /// Returns why a reload has failed. This asks hushwire first, because the journal may not have

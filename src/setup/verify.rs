@@ -3,16 +3,16 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::thread::sleep;
 use std::time::Duration;
 
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::observed::Observed;
+use crate::sys::poll::poll_until;
 
-/// How many times to poll while a peer answers but has not joined. This must outlast the 10 s after
-/// which Alertmanager retries a failed join by default.
-const JOIN_POLLS: usize = 24;
+/// How long to wait while a peer answers but has not joined. This must outlast the 10 s after which
+/// Alertmanager retries a failed join by default.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -54,16 +54,11 @@ impl Started {
     /// Waits until each peer has joined or does not answer. Returns `None` if the member list
     /// cannot be read, because the gossip uses TLS and the API is protected too.
     pub(crate) fn peers(&self) -> Option<Peers> {
-        let poll = || self.process.in_its_netns(|| self.peers_now())?;
-        let mut peers = poll()?;
-        for _ in 0..JOIN_POLLS {
-            if peers.apart.is_empty() {
-                break;
-            }
-            sleep(JOIN_INTERVAL);
-            peers = poll()?;
-        }
-        Some(peers)
+        poll_until(JOIN_TIMEOUT, JOIN_INTERVAL, |time_left| {
+            let peers = self.process.in_its_netns(|| self.peers_now()).flatten();
+            let is_pending = peers.as_ref().is_some_and(|peers| !peers.apart.is_empty());
+            (!is_pending || time_left.is_zero()).then_some(peers)
+        })?
     }
 
     fn peers_now(&self) -> Option<Peers> {

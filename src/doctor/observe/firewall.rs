@@ -1,8 +1,8 @@
 //! Finds the tools that hold a host's firewall rules, and lists those rules.
 
+use std::fs;
 use std::io::ErrorKind;
 use std::time::Duration;
-use std::{fs, thread};
 
 use crate::container::overlay_netns::OverlayNetns;
 use crate::control::uapi::fetch_status;
@@ -14,11 +14,11 @@ use crate::doctor::facts::ruleset::{Direction, Ruleset};
 use crate::health::cause::Cause;
 use crate::health::status::Status;
 use crate::sys::command;
+use crate::sys::poll::poll_until;
 
-/// Interval and number of polls. In total, they last longer than the 7 s between two rounds of
-/// ingress probes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const POLLS: usize = 32;
+/// This outlasts the 7 s between two rounds of ingress probes.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Reads the firewalls in the interface's namespace, if one of them may be dropping gossip.
 pub(super) fn inspect(
@@ -172,20 +172,12 @@ fn in_iptables(command: String, saved: &str, direction: Direction) -> Option<Fir
 /// Returns true if the filter's count of refused inbound packets is nonzero and still rising.
 fn keeps_refusing(status: &Status) -> bool {
     let before = status.interface.refused.incoming;
-    if before == 0 {
-        return false;
-    }
-
-    for _ in 0..POLLS {
-        thread::sleep(POLL_INTERVAL);
+    let has_risen = |_| {
         // Ignore errors: hushwire may be reloading, and will respond to a later poll.
-        if let Ok(now) = fetch_status(&status.interface.name)
-            && now.interface.refused.incoming > before
-        {
-            return true;
-        }
-    }
-    false
+        let now = fetch_status(&status.interface.name).ok()?;
+        (now.interface.refused.incoming > before).then_some(())
+    };
+    before != 0 && poll_until(REFUSAL_TIMEOUT, POLL_INTERVAL, has_risen).is_some()
 }
 
 /// Returns a tool's output, which is empty if the tool is missing or we lack the privileges.

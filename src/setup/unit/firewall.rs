@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::thread::sleep;
 use std::time::Duration;
 
 use crate::alertmanager::observe::discover;
@@ -18,10 +17,11 @@ use crate::container::engine;
 use crate::control::uapi;
 use crate::daemon::parent::{InService, LastKnownGood, Removed, blocked_while_stopped, declared};
 use crate::overlay::{self, NetnsTarget, Removal};
+use crate::sys::poll::poll_until;
 
-/// How many times to poll for the firewall table of a running hushwire. If another process has
+/// How long to wait for the firewall table of a running hushwire. If another process has
 /// deleted the table, that hushwire needs a moment to reinstall it.
-const REPAIR_POLLS: u32 = 50;
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 const REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process that has installed the firewall table.
@@ -103,17 +103,11 @@ pub(crate) fn block_addresses_in_invalid_file(
 /// Returns true if a running hushwire manages the table. The daemon's table is more precise than
 /// this command's would be, because the daemon knows which `[[peer]]` is this machine.
 fn is_managed(interface: &str) -> bool {
-    if !is_running(interface) {
-        return false;
-    }
-    for _ in 0..REPAIR_POLLS {
-        if matches!(overlay::has_firewall(interface), Ok(true)) {
-            // Check again: if hushwire has exited meanwhile, this command must install the table.
-            return is_running(interface);
-        }
-        sleep(REPAIR_INTERVAL);
-    }
-    false
+    let has_table = |_| matches!(overlay::has_firewall(interface), Ok(true)).then_some(());
+    // Check twice: if hushwire has exited meanwhile, this command must install the table.
+    is_running(interface)
+        && poll_until(REPAIR_TIMEOUT, REPAIR_INTERVAL, has_table).is_some()
+        && is_running(interface)
 }
 
 /// Returns true if a hushwire runs for this interface, as opposed to another WireGuard
