@@ -26,7 +26,7 @@
 //!                    gossips
 //!
 //! only_alertmanager  the only one of processes; several are an   automation acts on the answer, so
-//! (standing.rs)      error                                       it cannot be a guess
+//! (target.rs)        error                                       it cannot be a guess
 //!
 //! Observed::at       the owner of the gossip socket at an        a sidecar sees no process, but it
 //! (observed.rs)      address, or only the socket if that         does see the socket

@@ -182,12 +182,19 @@ pub(crate) fn outside_overlays(sockets: &Sockets, config: &Config) -> Vec<Socket
 }
 
 /// Returns true if other machines can reach an address without the tunnel of any hushwire.
-pub(super) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
+pub(crate) fn is_outside_overlays(address: SocketAddr, config: &Config) -> bool {
     let is_in_another_overlay = || {
         let all = overlay::addresses_of_others(|name, group| !overlay::is_hushwires(name, group));
         all.iter().any(|(ip, _)| *ip == address.ip())
     };
     !address.ip().is_loopback() && !config.is_in_overlay(address.ip()) && !is_in_another_overlay()
+}
+
+/// Returns true if the rules of `strict` for these users apply to a gossip port.
+pub(crate) fn covers(users: &Users, uid: Option<u32>, gossip: SocketAddr, config: &Config) -> bool {
+    uid.is_some_and(|uid| users.contains(uid))
+        && gossip.port() == config.gossip_port()
+        && is_outside_overlays(gossip, config)
 }
 
 /// Returns true if a socket is bound to an address that no interface of the caller's namespace has

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use super::wrapper::Invocation;
 use crate::alertmanager::flags::{ADVERTISE, Flags, Migration};
-use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::membership::Membership;
+use crate::alertmanager::survey::{Reply, Survey};
 use crate::health::strict::TURN_OFF;
 
 /// How long to wait for a member's response. This leaves the kernel time to retransmit a SYN that
@@ -158,12 +159,12 @@ fn silent_peers(membership: &Membership, on_overlay: &[(SocketAddr, Alive)]) -> 
 /// The list is empty if it cannot be read, as with TLS.
 fn find_running(addresses: &[SocketAddr], flags: &Flags) -> Vec<(SocketAddr, Alive)> {
     let members: Vec<_> = addresses.iter().copied().map(Member::at).collect();
-    let responses = memberlist::fetch_members(&members, &flags.label(), QUERY_TIMEOUT);
+    let survey = Survey::take_lists(&members, Some(&flags.label()), QUERY_TIMEOUT);
 
     let mut running = Vec::new();
-    for (&address, response) in addresses.iter().zip(responses) {
-        match response {
-            Ok(alive) => running.push((address, alive)),
+    for Reply { member: Member { address, .. }, answer } in survey.replies {
+        match answer {
+            Ok(answer) => running.push((address, answer.listed)),
             Err(Error::Tls | Error::Truncated(_)) => running.push((address, Alive::new())),
             // Other errors do not prove that a member runs: a proxy or a published port accepts
             // connections even if no member is behind it.

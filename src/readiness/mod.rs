@@ -1,33 +1,50 @@
-//! Decides whether the next Alertmanager may restart, for `hushwire wait --cluster`.
+//! The verdicts about a cluster. They change nothing in it.
 //!
-//! A restart is safe when all members reach each other ([`connectivity`]), have the same silences
-//! and notifications ([`replication`]), and can notify ([`warmup`]). The checks change nothing in
-//! the cluster. [`joined`] is the weaker check of `wait --joined`, which also passes while a
-//! cluster moves to the overlay. [`tunnels`] is the check of `wait --tunnels`, which needs no
-//! member.
+//! A check gathers a `LocalMember`, and perhaps a `Survey` of the other members. A pure function
+//! then judges these values. The verdicts stay apart, because they tolerate different things:
+//!
+//! - [`live`]: the member is in a cluster outside the overlay, which `strict` would split
+//! - [`standing`]: the member is absent, alone, in such a cluster or on the overlay, for automation
+//! - [`joined`]: `wait --joined`, which also passes while a cluster moves to the overlay
+//! - [`rejoined`]: the member reaches the others at their own addresses, as after a rollback
+//! - [`peer_flags`]: which peers have joined a member that was just attached
+//! - [`strays`]: which members have not moved
+//! - [`tunnels`]: `wait --tunnels`, which needs no member
+//!
+//! This file has `wait --cluster`: all members reach each other ([`connectivity`]), have the same
+//! silences and notifications ([`replication`]), and can notify ([`warmup`]).
 
 pub(crate) mod connectivity;
+#[cfg(test)]
+mod fixtures;
 pub(crate) mod joined;
+pub(crate) mod live;
+pub(crate) mod peer_flags;
 pub(crate) mod port_probe;
+pub(crate) mod rejoined;
 mod replication;
+pub(crate) mod standing;
+pub(crate) mod strays;
 pub(crate) mod tunnels;
 mod warmup;
 mod witnesses;
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use replication::Replication;
-use warmup::{Api, Local, Timers, Warmup};
+use warmup::{Local, Timers, Warmup};
 use witnesses::{Reporters, not_reported};
 
-use crate::alertmanager::census::{member_of, own_member};
-use crate::alertmanager::flags::START_DELAY;
+use crate::alertmanager::flags::{Flags, START_DELAY};
+use crate::alertmanager::local_member::{ApiState, choose_label};
 use crate::alertmanager::memberlist::{self, Alive, Error, Member};
-use crate::alertmanager::observe::observed::{self, Observed};
+use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::survey::{member_of, own_member};
 use crate::config::model::Config;
-use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::fetch_cluster;
 use crate::health::cause::{Cause, Context};
 use crate::health::cluster::Machine;
 use crate::health::status::Status;
@@ -125,7 +142,11 @@ impl Convergence {
         let own = own_member(&self.config).map(|member| member.address);
         let observed = own.map(|own| Observed::on_overlay(&[own.ip()], own.port()));
         let observed = observed.as_ref();
-        let label = self.label(observed, &status.interface.name)?;
+        if observed.is_some_and(Observed::has_tls) {
+            return Err(TLS_REFUSAL.to_owned());
+        }
+        let flags = observed.and_then(|observed| observed.flags.as_ref());
+        let label = choose_label(self.label.as_deref(), flags, Some(&status.interface.name));
         let local = own.zip(observed).map(|(own, observed)| local(own, observed));
 
         if !missing.is_empty() {
@@ -156,7 +177,7 @@ impl Convergence {
         missing.extend(pairs.broken);
         let unchecked = unchecked(&pairs.unknown, local.as_ref(), observed);
 
-        let timers = timers(observed);
+        let timers = timers(flags);
         let pending = self.warmup.pending(status.time, &lists, local.as_ref(), timers);
         // If we are only waiting for timers, pause until the first one expires. An earlier poll
         // would find nothing new.
@@ -212,19 +233,6 @@ impl Convergence {
         (members, missing)
     }
 
-    /// Returns the cluster label from the first source that has one: `--label`, the local
-    /// Alertmanager's command line, or the gossip that the daemon has seen.
-    fn label(
-        &self,
-        observed: Option<&Observed>,
-        interface: &str,
-    ) -> Result<Option<String>, String> {
-        if observed.is_some_and(Observed::has_tls) {
-            return Err(TLS_REFUSAL.to_owned());
-        }
-        Ok(self.label.clone().or_else(|| observed?.label()).or_else(|| fetch_label(interface)))
-    }
-
     /// Returns a message for each member outside the overlay. Returns no messages during a
     /// migration, when `strict` is off and the local Alertmanager listens on all addresses.
     fn strays(&self, lists: &[(&Member, &Alive)], observed: Option<&Observed>) -> Vec<String> {
@@ -237,7 +245,7 @@ impl Convergence {
             Cause::StrayMember
                 .message(Context { detail: &address.to_string(), ..Context::default() })
         };
-        let strays = observed::strays(&self.config, lists.iter().map(|(_, alive)| *alive));
+        let strays = strays::listed(&self.config, lists.iter().map(|(_, alive)| *alive));
         strays.into_iter().map(describe).collect()
     }
 
@@ -285,13 +293,19 @@ fn unchecked(
     for both in unknown {
         unchecked.push(format!("the tunnel between {both}: neither reports"));
     }
-    if local_member.is_some_and(|member| !matches!(member.api, Api::Ready | Api::Settling)) {
+    if local_member.is_some_and(|member| !member.api.is_readable()) {
         unchecked.push("Alertmanager's `ready`: its API is not readable".to_owned());
     }
     if observed.is_some_and(may_hide_start_delay) {
         unchecked.push(format!("{START_DELAY}: Alertmanager's flags are not visible"));
     }
     unchecked
+}
+
+/// Returns the error for a process that cannot enter the namespace of the interface.
+pub(crate) fn describe_netns_error(error: &io::Error) -> String {
+    let reason = OverlayNetns::explain(error);
+    format!("cannot query Alertmanager in the network namespace of the interface: {reason}")
 }
 
 fn not_loaded(name: &str) -> String {
@@ -301,22 +315,14 @@ fn not_loaded(name: &str) -> String {
 }
 
 fn local(address: SocketAddr, observed: &Observed) -> Local {
-    let api = match observed.api.as_ref().map(|api| api.cluster_status()) {
-        Ok("settling") => Api::Settling,
-        Ok("ready") => Api::Ready,
-        _ if observed.is_protected() => Api::Protected,
-        _ if observed.process.is_some() => Api::Silent,
-        _ => Api::NotFound,
-    };
     let age = observed.process.and_then(|process| process.age());
-    Local { address, api, is_api_open: observed.is_api_open, age }
+    Local { address, api: ApiState::of(observed), is_api_open: observed.is_api_open, age }
 }
 
 /// Returns the timers of the local Alertmanager, and assumes that the other members use the same
 /// values.
-fn timers(observed: Option<&Observed>) -> Timers {
-    let flag =
-        |name, default| observed.and_then(|observed| observed.duration(name)).unwrap_or(default);
+fn timers(flags: Option<&Flags>) -> Timers {
+    let flag = |name, default| flags.and_then(|flags| flags.duration(name)).unwrap_or(default);
     let interval = flag("--cluster.gossip-interval", GOSSIP_INTERVAL);
     let timeout = flag("--cluster.settle-timeout", SETTLE_TIMEOUT);
     Timers {

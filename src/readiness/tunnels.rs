@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use super::port_probe::{self, PortProbe, Verdict};
 use super::witnesses::{Reporters, not_reported};
 use super::{Progress, connectivity, not_loaded};
-use crate::alertmanager::census::{member_of, own_member};
+use crate::alertmanager::local_member::choose_label;
 use crate::alertmanager::memberlist::Member;
 use crate::alertmanager::observe::observed::Observed;
+use crate::alertmanager::survey::{member_of, own_member};
 use crate::config::model::Config;
-use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::control::uapi::fetch_cluster;
 use crate::health::cause::{Cause, Context};
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::status::Status;
@@ -118,9 +119,9 @@ impl TunnelCheck {
             return;
         }
 
-        let label =
-            self.label.clone().or_else(|| Observed::on_overlay(&[own.ip()], own.port()).label());
-        let label = label.or_else(|| fetch_label(interface)).unwrap_or_default();
+        let flags = Observed::on_overlay(&[own.ip()], own.port()).flags;
+        let label = choose_label(self.label.as_deref(), flags.as_ref(), Some(interface))
+            .unwrap_or_default();
         let probe = PortProbe::new(own, label);
         self.verdicts.extend(parallel::map(due, |Target { member, machine }| {
             // A peer that has sent a report runs hushwire, and therefore Linux.

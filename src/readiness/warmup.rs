@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::alertmanager::flags::START_DELAY;
+use crate::alertmanager::local_member::ApiState;
 use crate::alertmanager::memberlist::{Alive, Member};
 
 /// The seconds from when Alertmanager generates its name until it begins to settle, provided that
@@ -21,24 +22,10 @@ const MAX_CLOCK_SKEW: f64 = 60.0;
 /// 10 s each.
 const API_OPEN_TIMEOUT: f64 = 60.0;
 
-/// The state that the local Alertmanager's API reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Api {
-    Ready,
-    Settling,
-    /// Alertmanager's process is visible, but its API does not respond.
-    Silent,
-    /// The API requires a password or TLS.
-    Protected,
-    /// Alertmanager's process is not visible, as in another container, and the default API port
-    /// does not respond.
-    NotFound,
-}
-
 /// The Alertmanager on this machine.
 pub(super) struct Local {
     pub(super) address: SocketAddr,
-    pub(super) api: Api,
+    pub(super) api: ApiState,
     /// True if the port of the API is open. A member that is only slow to respond keeps its alerts.
     pub(super) is_api_open: bool,
     /// The age of its process.
@@ -136,18 +123,18 @@ impl Warmup {
         &self,
         member: &Member,
         age: Age,
-        api: Option<Api>,
+        api: Option<ApiState>,
         timers: Timers,
     ) -> Option<Pending> {
-        if api == Some(Api::Settling) {
+        if api == Some(ApiState::Settling) {
             return Some(Pending::new(member, "is still settling", 0.0));
         }
-        if api == Some(Api::Silent) && age.seconds < API_OPEN_TIMEOUT {
+        if api == Some(ApiState::Silent) && age.seconds < API_OPEN_TIMEOUT {
             return Some(Pending::new(member, "does not respond on its API yet", 0.0));
         }
 
         let time_left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
-        let may_be_settling = api.map_or(age.is_start_known, |api| api != Api::Ready);
+        let may_be_settling = api.map_or(age.is_start_known, |api| api != ApiState::Ready);
         if time_left > 0.0 && may_be_settling {
             let state = format!("may be settling for another {} s", time_left.ceil());
             return Some(Pending::new(member, &state, time_left));
@@ -212,8 +199,8 @@ mod tests {
 
     /// Polls one member some seconds after [`START`]. With `api`, it counts as the local member.
     /// The port of an API that does not respond is closed.
-    fn poll(warmup: &mut Warmup, seconds: f64, name: &str, api: Option<Api>) -> String {
-        let is_api_open = !matches!(api, Some(Api::Silent | Api::NotFound));
+    fn poll(warmup: &mut Warmup, seconds: f64, name: &str, api: Option<ApiState>) -> String {
+        let is_api_open = !matches!(api, Some(ApiState::Silent | ApiState::NotFound));
         poll_with(warmup, seconds, name, api, is_api_open)
     }
 
@@ -221,7 +208,7 @@ mod tests {
         warmup: &mut Warmup,
         seconds: f64,
         name: &str,
-        api: Option<Api>,
+        api: Option<ApiState>,
         is_api_open: bool,
     ) -> String {
         let member = &members(1)[0];
@@ -235,17 +222,17 @@ mod tests {
     #[test]
     fn local_api_decides_and_age_stands_in_for_it() {
         for (seconds, name, api, expected) in [
-            (500.0, ULID, Some(Api::Settling), "is still settling"),
-            (3.5, ULID, Some(Api::Ready), ""),
-            (3.5, ULID, Some(Api::Protected), "may be settling for another 8 s"),
-            (3.5, ULID, Some(Api::NotFound), "may be settling for another 8 s"),
-            (12.0, ULID, Some(Api::NotFound), ""),
-            (12.0, ULID, Some(Api::Silent), "does not respond on its API yet"),
+            (500.0, ULID, Some(ApiState::Settling), "is still settling"),
+            (3.5, ULID, Some(ApiState::Ready), ""),
+            (3.5, ULID, Some(ApiState::Protected), "may be settling for another 8 s"),
+            (3.5, ULID, Some(ApiState::NotFound), "may be settling for another 8 s"),
+            (12.0, ULID, Some(ApiState::NotFound), ""),
+            (12.0, ULID, Some(ApiState::Silent), "does not respond on its API yet"),
             (3.5, ULID, None, "may be settling for another 8 s"),
             (12.0, ULID, None, ""),
             (-3600.0, ULID, None, ""),
             (3.5, "pod-0", None, ""),
-            (500.0, "pod-0", Some(Api::Protected), "may be settling for another 11 s"),
+            (500.0, "pod-0", Some(ApiState::Protected), "may be settling for another 11 s"),
         ] {
             let pending = poll(&mut Warmup::new(Duration::ZERO), seconds, name, api);
             assert_eq!(pending, expected, "{seconds} s, {name}, {api:?}");
@@ -267,17 +254,17 @@ mod tests {
     #[test]
     fn resend_counts_only_while_the_local_api_is_open() {
         let warmup = &mut Warmup::new(Duration::from_mins(1));
-        poll(warmup, 30.0, ULID, Some(Api::Silent));
-        let pending = poll(warmup, 70.5, ULID, Some(Api::Ready));
+        poll(warmup, 30.0, ULID, Some(ApiState::Silent));
+        let pending = poll(warmup, 70.5, ULID, Some(ApiState::Ready));
         assert_eq!(pending, "needs another 20 s for Prometheus to resend");
     }
 
     #[test]
     fn slow_reply_does_not_restart_the_resend_interval() {
-        for api in [Api::Silent, Api::NotFound] {
+        for api in [ApiState::Silent, ApiState::NotFound] {
             let warmup = &mut Warmup::new(Duration::from_mins(1));
             poll_with(warmup, 30.0, ULID, Some(api), true);
-            assert_eq!(poll(warmup, 61.0, ULID, Some(Api::Ready)), "", "{api:?}");
+            assert_eq!(poll(warmup, 61.0, ULID, Some(ApiState::Ready)), "", "{api:?}");
         }
     }
 }

@@ -6,14 +6,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::uninstall::overlay_addresses;
-use super::verify::{Peers, Started};
+use super::verify;
 use crate::alertmanager::find_member::possible_members;
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::alertmanager::launch_mode::LaunchMode;
-use crate::alertmanager::live_cluster::quick_restart;
+use crate::alertmanager::local_member::{LocalMember, Trust};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::systemd::Service;
 use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
+use crate::readiness::live::advice::quick_restart;
+use crate::readiness::peer_flags::Peers;
 use crate::sys::poll::poll_until;
 use crate::sys::systemd::systemctl;
 use crate::text::shell;
@@ -276,21 +278,17 @@ fn restart_and_verify(
 ) -> io::Result<Applied> {
     let name = service.name();
     service.restart()?;
-    let started = wait_for_start(name)?;
-
-    let process = Service::load(name)?.alertmanager();
-    if let Some((message, fix)) = process.and_then(|process| process.refusal()) {
+    let (process, gossip) = wait_for_start(name)?;
+    if let Some((message, fix)) = process.refusal() {
         return Err(io::Error::other(format!("{name}: {message}; {fix}")));
     }
 
     let failure = |text: &str| Err(io::Error::other(format!("{name} {text}")));
-    let gossip = started.gossip;
     let needs_overlay = matches!(restart, Restart::OnOverlay | Restart::IntoCluster);
     let is_wildcard = gossip.is_some_and(|address| address.ip().is_unspecified());
     match (mode, gossip) {
         (Some(Mode::Overlay { .. }), None) if needs_overlay => {
-            let reason = process.and_then(|process| process.reason_for_running_alone());
-            let reason = reason.map(|reason| format!(" ({reason})"));
+            let reason = process.reason_for_running_alone().map(|reason| format!(" ({reason})"));
             failure(&format!("cannot join the overlay{}", reason.unwrap_or_default()))
         }
         (Some(Mode::Alone), Some(address)) => failure(&format!("still gossips on {address}")),
@@ -298,7 +296,7 @@ fn restart_and_verify(
             if is_wildcard || differs_from_published(address, mode) {
                 return failure(&format!("gossips on {address}, not on its overlay address"));
             }
-            if needs_overlay && started.is_unreachable() {
+            if needs_overlay && verify::is_unreachable(process, address) {
                 return failure(&format!(
                     "listens on {address}, but nothing reaches it there; if it has IPAddressDeny=, add the overlay's \
                      subnet to IPAddressAllow="
@@ -308,7 +306,7 @@ fn restart_and_verify(
                 return Ok(Applied::Restarted { gossip, peers: None });
             }
 
-            let peers = started.peers();
+            let peers = verify::wait_for_peers(process);
             if restart == Restart::OnOverlay
                 && let Some(peers) = &peers
                 && peers.joined.is_empty()
@@ -325,13 +323,16 @@ fn restart_and_verify(
     }
 }
 
-fn wait_for_start(name: &str) -> io::Result<Started> {
+/// Returns the service's Alertmanager once its API answers, and the address of its gossip port.
+fn wait_for_start(name: &str) -> io::Result<(Process, Option<SocketAddr>)> {
     let mut processes = BTreeSet::new();
     let mut check = || {
         let service = Service::load(name)?;
         let process = service.alertmanager();
-        if let Some(started) = process.and_then(Started::observe) {
-            return Ok(Some(started));
+        if let Some(process) = process
+            && let Some(local) = LocalMember::of_started(process, Trust::Member, None)
+        {
+            return Ok(Some((process, local.gossip)));
         }
 
         processes.extend(process.map(|process| process.pid));

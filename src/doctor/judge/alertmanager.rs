@@ -4,12 +4,12 @@ use super::check::{Check, THIS_MACHINE};
 use super::supervisor::ROLLING_STEP;
 use super::{containers, files, launcher, members, paging, strays, timers};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
-use crate::alertmanager::live_cluster::NextStep;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::doctor::facts::alertmanager::{Launch, Listening, Member, OpenPort, State};
 use crate::doctor::facts::{Facts, Observations};
 use crate::health::cause::{Cause, Context};
+use crate::readiness::live::advice::NextStep;
 
 pub(super) fn checks(facts: &Facts, seen: &Observations) -> Vec<Check> {
     let alertmanager = &seen.alertmanager;

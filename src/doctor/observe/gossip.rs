@@ -140,9 +140,9 @@ fn probe_missing(member: &Member, name: String, address: SocketAddr) -> MissingM
 }
 
 fn request_state(address: SocketAddr, label: &str) -> Response {
-    match memberlist::fetch_one(address, label, TIMEOUT) {
-        Ok(alive) => {
-            let own = alive.iter().find(|(advertised, _)| *advertised == address);
+    match memberlist::fetch_list(address, label, TIMEOUT) {
+        Ok(list) => {
+            let own = list.alive.iter().find(|(advertised, _)| *advertised == address);
             Response::State(own.map(|(_, name)| String::from_utf8_lossy(name).into_owned()))
         }
         Err(Error::Tls) => Response::Tls,
@@ -178,8 +178,8 @@ fn other_cluster(own: SocketAddr, peers: &[(&str, SocketAddr)]) -> Option<OtherC
     let socket =
         listeners::all().into_iter().find(|socket| !socket.is_tcp && socket.accepts(own))?;
     let label = socket.process.map(|process| process.flags().label()).unwrap_or_default();
-    let listed = match memberlist::fetch_one(own, &label, TIMEOUT) {
-        Ok(listed) => listed,
+    let listed = match memberlist::fetch_list(own, &label, TIMEOUT) {
+        Ok(list) => list.alive,
         Err(Error::Closed) => return Some(OtherCluster::Labelled),
         Err(_) => return Some(OtherCluster::Unlisted),
     };

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::alertmanager::memberlist::Alive;
-use crate::alertmanager::{census, memberlist};
+use crate::alertmanager::{memberlist, survey};
 use crate::readiness::port_probe::{Response, UdpPing};
 
 /// UDP counts as blocked only if all pings of all rounds go unanswered. If half of the datagrams
@@ -42,7 +42,7 @@ pub(super) fn probe(own: IpAddr, address: SocketAddr, listed: &Alive, label: &st
     };
     // Ping by name: after a rollback, a member can answer at this address while the list still has
     // its old name.
-    let answers_tcp = || census::identify(address, &names, label).is_some();
+    let answers_tcp = || survey::identify(address, &names, label).is_some();
 
     Some(match alternate(answers_udp, answers_tcp) {
         // A member with TLS has no UDP socket, and a TLS alert could pass for a response.

@@ -2,18 +2,23 @@
 //!
 //! The first [`Obstacle`] ends a poll, so the order of the checks sets the obstacles' precedence.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use super::Joined;
 use super::obstacle::Obstacle;
-use super::splits::{Responder, shared_position_problem, splits, unanswered};
-use crate::alertmanager::census::member_of;
-use crate::alertmanager::memberlist::{Alive, Member};
+use super::splits::{
+    Responder, describe_unacknowledged, shared_position_problem, splits, unanswered,
+};
+use crate::alertmanager::local_member::LocalMember;
+use crate::alertmanager::memberlist::{Alive, Error, Member};
+use crate::alertmanager::survey::{Answer, Reply, Survey, member_of};
 use crate::config::model::Config;
 use crate::health::cluster::{Cluster, GossipPort, Machine};
 use crate::health::status::Status;
+use crate::health::warning::{Kind, Outside};
 use crate::readiness::witnesses::{Reporters, liveness_evidence, not_reported};
-use crate::readiness::{connectivity, not_loaded};
+use crate::readiness::{connectivity, describe, not_loaded};
 
 /// The reason for the check. It determines which obstacles are tolerated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,6 +91,62 @@ pub(super) struct Judge {
     /// also fails the following poll, because a live member can briefly be a suspect, and so appear
     /// to be gone.
     last_unreachable_message: Option<String>,
+}
+
+impl LocalFacts {
+    pub(super) fn of(
+        member: Member,
+        local: &LocalMember,
+        reports: Result<Cluster, String>,
+        config: &Config,
+        status: &Status,
+    ) -> Self {
+        // A member that listens on all addresses is not blocked if it advertises its overlay
+        // address.
+        let is_outside = |address: SocketAddr| !config.is_in_overlay(address.ip());
+        let is_outside =
+            local.gossip.is_some_and(is_outside) && local.advertised.is_none_or(is_outside);
+        // Consult both sources: the daemon's warning can be a moment late, and reading the firewall
+        // rules needs CAP_NET_ADMIN.
+        let is_covered = local.is_covered_by_strict
+            || status.warnings.iter().any(|warning| warning.kind == Kind::Outside(Outside::CutOff));
+        Self { member, has_tls: local.has_tls(), is_blocked: is_outside && is_covered, reports }
+    }
+}
+
+impl MemberFacts {
+    /// Sorts the replies, which begin with the local member's. No member counts as live elsewhere
+    /// yet.
+    pub(super) fn of(survey: Survey, local: &LocalMember) -> Self {
+        let mut facts = Self::default();
+        for Reply { member, answer } in survey.replies {
+            match answer {
+                Ok(Answer { listed, suspects, identity: Some(identity) }) => {
+                    facts.responders.push(Responder {
+                        machine: member.name,
+                        identity,
+                        listed,
+                        suspects,
+                    });
+                }
+                Ok(_) => facts.query_errors.push(describe_unacknowledged(&member)),
+                Err(Error::Connect(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+                    facts.closed_members.push(member);
+                }
+                Err(error) => {
+                    let label = survey.label.as_deref();
+                    facts.query_errors.push(describe(&member, &error, label, survey.timeout));
+                }
+            }
+        }
+
+        // During a migration, members suspect each other now and then. The gossip port does not list
+        // a suspect as alive, but the local API does.
+        if let Some(first) = facts.responders.first_mut().filter(|_| local.api.is_readable()) {
+            first.listed.extend(local.listed.iter().flatten().cloned());
+        }
+        facts
+    }
 }
 
 impl Machines {

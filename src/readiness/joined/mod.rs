@@ -20,24 +20,21 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::io::ErrorKind;
 use std::time::Duration;
 
-use decision::{Judge, LocalFacts, Machines, MemberFacts, Purpose};
+use decision::{Judge, LocalFacts, MemberFacts, Purpose};
 use obstacle::Obstacle;
-use splits::{Responder, unanswered};
-pub(crate) use splits::{Splits, find_splits};
+use splits::unanswered;
+pub(crate) use splits::{EXCHANGE_TIMEOUT, Splits, find_splits};
 
-use super::describe;
-use crate::alertmanager::census::{self, Answer, own_member};
-use crate::alertmanager::live_cluster::is_covered_by_strict;
-use crate::alertmanager::memberlist::{Error, Member};
-use crate::alertmanager::observe::observed::Observed;
+use super::describe_netns_error;
+use crate::alertmanager::local_member::LocalMember;
+use crate::alertmanager::survey::{self, Survey, own_member};
 use crate::config::model::Config;
-use crate::control::uapi::{fetch_cluster, fetch_label};
+use crate::container::overlay_netns::OverlayNetns;
+use crate::control::uapi::fetch_cluster;
 use crate::deployment::Deployment;
 use crate::health::status::Status;
-use crate::health::warning::{Kind, Outside};
 use crate::text;
 
 /// The longest timeout of one state exchange, which is Alertmanager's own timeout for its peers.
@@ -96,17 +93,28 @@ impl JoinCheck {
         Self { judge: Judge::new(Purpose::BeforeRollback), ..Self::before_move() }
     }
 
-    /// Checks the cluster once. Must be called in the network namespace of the interface.
-    ///
-    /// `time_left` is the time that the command has left.
+    /// Checks the cluster once, in the network namespace of the interface. `config` must be narrowed
+    /// to this machine, and `time_left` is the time that the command has left.
     pub(crate) fn poll(
         &mut self,
         config: &Config,
         status: &Status,
         time_left: Duration,
     ) -> Result<Joined, NotJoined> {
-        self.check(config, status, time_left)
-            .map_err(|obstacle| obstacle.describe(config, &self.deployment))
+        if !status.interface.attached {
+            let text = format!("the interface is not up: {}", status.interface.detail);
+            return Err(NotJoined::Yet(vec![text]));
+        }
+
+        match OverlayNetns::of(status, Some(config))
+            .inside(|| self.check(config, status, time_left))
+        {
+            Ok(checked) => checked.map_err(|obstacle| obstacle.describe(config, &self.deployment)),
+            Err(error) if OverlayNetns::is_transient(&error) => {
+                Err(NotJoined::Yet(vec![describe_netns_error(&error)]))
+            }
+            Err(error) => Err(NotJoined::Never(describe_netns_error(&error))),
+        }
     }
 
     /// Gathers facts in two rounds, because the first round decides which members can be queried.
@@ -117,80 +125,20 @@ impl JoinCheck {
         time_left: Duration,
     ) -> Result<Joined, Obstacle> {
         let own = own_member(config).ok_or(Obstacle::NoMember)?;
-        let observed = Observed::on_overlay(&[own.address.ip()], own.address.port());
-        let local = gather_local(own, &observed, config, status);
-        let machines = self.judge.choose_machines(local, config, status)?;
+        let local = LocalMember::on_overlay(&[own.address.ip()], config, self.label.as_deref());
+        let reports = fetch_cluster(&status.interface.name).map_err(|error| error.to_string());
+        let facts = LocalFacts::of(own, &local, reports, config, status);
+        let machines = self.judge.choose_machines(facts, config, status)?;
 
-        let label = self.label.clone().or_else(|| observed.label());
-        let label = label.or_else(|| fetch_label(&status.interface.name));
-        let timeout = time_left.clamp(splits::EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
-        let members = gather_members(&machines, &observed, label.as_deref(), timeout);
+        let label = local.label.as_deref();
+        let timeout = time_left.clamp(EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
+        let mut members =
+            MemberFacts::of(Survey::take(&machines.reachable, label, timeout), &local);
+        // Skip the pings, which can take seconds, if the check will fail before it needs them.
+        if members.query_errors.is_empty() && !members.closed_members.contains(machines.own()) {
+            let unanswered = unanswered(&members.responders);
+            members.live_elsewhere = survey::live(unanswered, label.unwrap_or_default());
+        }
         self.judge.decide(machines, members, config, status)
     }
-}
-
-/// Reads the state of the local member, and the reports of all machines.
-fn gather_local(own: Member, observed: &Observed, config: &Config, status: &Status) -> LocalFacts {
-    let reports = fetch_cluster(&status.interface.name).map_err(|error| error.to_string());
-    LocalFacts {
-        member: own,
-        has_tls: observed.has_tls(),
-        is_blocked: is_blocked(observed, config, status),
-        reports,
-    }
-}
-
-/// Queries the members on the overlay. Then pings each listed member that has not answered there.
-fn gather_members(
-    machines: &Machines,
-    observed: &Observed,
-    label: Option<&str>,
-    timeout: Duration,
-) -> MemberFacts {
-    let answers = census::query_members(&machines.reachable, label.unwrap_or_default(), timeout);
-
-    let mut facts = MemberFacts::default();
-    for (member, answer) in machines.reachable.iter().zip(answers) {
-        match answer {
-            Ok(Answer { listed, suspects, identity: Some(identity) }) => {
-                let machine = member.name.clone();
-                facts.responders.push(Responder { machine, identity, listed, suspects });
-            }
-            Ok(_) => facts.query_errors.push(splits::describe_unacknowledged(member)),
-            Err(error) if is_refusal(&error) => facts.closed_members.push(member.clone()),
-            Err(error) => facts.query_errors.push(describe(member, &error, label, timeout)),
-        }
-    }
-    // Skip the pings, which can take seconds, if the check will fail before it needs them.
-    if !facts.query_errors.is_empty() || facts.closed_members.contains(machines.own()) {
-        return facts;
-    }
-
-    // During a migration, members suspect each other now and then. The gossip port does not list a
-    // suspect as alive, but the local API does. So add the API's members.
-    if let (Ok(api), Some(local)) = (&observed.api, facts.responders.first_mut()) {
-        local.listed.extend(api.members());
-    }
-    facts.live_elsewhere = census::live(unanswered(&facts.responders), label.unwrap_or_default());
-    facts
-}
-
-fn is_refusal(error: &Error) -> bool {
-    matches!(error, Error::Connect(error) if error.kind() == ErrorKind::ConnectionRefused)
-}
-
-/// Returns true if the local member listens outside the overlay, where `strict` blocks it.
-fn is_blocked(observed: &Observed, config: &Config, status: &Status) -> bool {
-    let Some(gossip) = observed.gossip.filter(|address| !config.is_in_overlay(address.ip())) else {
-        return false;
-    };
-    // A member that listens on all addresses is not blocked if it advertises its overlay address.
-    let advertised = observed.advertised();
-    if advertised.is_some_and(|address| config.is_in_overlay(address.ip())) {
-        return false;
-    }
-    // Consult both sources: the daemon's warning can be a moment late, and reading the firewall
-    // rules needs CAP_NET_ADMIN.
-    status.warnings.iter().any(|warning| warning.kind == Kind::Outside(Outside::CutOff))
-        || is_covered_by_strict(gossip, config)
 }

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use super::NotJoined;
-use crate::alertmanager::live_cluster::quick_restart;
 use crate::alertmanager::memberlist::Member;
 use crate::config::model::Config;
 use crate::deployment::{Advice, Deployment};
 use crate::readiness::TLS_REFUSAL;
+use crate::readiness::live::advice::quick_restart;
 
 const ASK_DOCTOR: &str = "`hushwire doctor` names the fix";
 const BLOCKED: &str = "Alertmanager runs without the launcher, and strict blocks its gossip. Deploy no other member \

@@ -1,15 +1,15 @@
-//! Compares the member lists of the members that answer on the overlay.
+//! Compares the member lists of the members that answer on the overlay. Nothing here does I/O.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::alertmanager::census::{self, Answer, Identity};
 use crate::alertmanager::memberlist::{Alive, Error, Member};
+use crate::alertmanager::survey::{Answer, Identity, Reply, Survey};
 use crate::readiness::describe;
 
 /// The shortest timeout of one state exchange.
-pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of comparing the member lists on the overlay.
 #[derive(Default)]
@@ -52,29 +52,25 @@ impl Responder {
 /// Returns why the members that answer on the overlay are not one cluster. A member that does not
 /// answer is ignored.
 ///
-/// `members` must begin with this machine's member. Call this in that member's network namespace.
-pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
-    let timeout = EXCHANGE_TIMEOUT;
-    let answers = census::query_members(members, label, timeout);
-    let running = answers.iter().filter(|answer| !matches!(answer, Err(Error::Connect(_)))).count();
-    let has_tls = matches!(answers.first(), Some(Err(Error::Tls)));
+/// The survey must begin with this machine's member.
+pub(crate) fn find_splits(survey: Survey) -> Splits {
+    let Survey { replies, label, timeout } = survey;
+    let label = label.as_deref();
+    let is_running = |reply: &&Reply| !matches!(reply.answer, Err(Error::Connect(_)));
+    let running = replies.iter().filter(is_running).count();
+    let has_tls = matches!(replies.first(), Some(Reply { answer: Err(Error::Tls), .. }));
     let mut responders = Vec::new();
     let mut causes = Vec::new();
     let mut own_problem = None;
 
-    for (index, (member, answer)) in members.iter().zip(answers).enumerate() {
+    for (index, Reply { member, answer }) in replies.into_iter().enumerate() {
         match answer {
             Ok(Answer { listed, suspects, identity: Some(identity) }) => {
-                responders.push(Responder {
-                    machine: member.name.clone(),
-                    identity,
-                    listed,
-                    suspects,
-                });
+                responders.push(Responder { machine: member.name, identity, listed, suspects });
             }
-            Ok(_) => causes.push(describe_unacknowledged(member)),
+            Ok(_) => causes.push(describe_unacknowledged(&member)),
             Err(error) if index == 0 => {
-                own_problem = Some(describe(member, &error, Some(label), timeout))
+                own_problem = Some(describe(&member, &error, label, timeout))
             }
             // The local member uses TLS, so errors from the others are expected: we have no
             // certificate to query them with.
@@ -82,7 +78,7 @@ pub(crate) fn find_splits(members: &[Member], label: &str) -> Splits {
             // A member with a different label, or with TLS, cannot be in the local member's
             // cluster.
             Err(error @ (Error::Closed | Error::Tls)) => {
-                causes.push(describe(member, &error, Some(label), timeout));
+                causes.push(describe(&member, &error, label, timeout));
             }
             Err(_) => {}
         }
@@ -211,6 +207,26 @@ mod tests {
             splits(&[&[2, 3], &[1], &[9]]),
             ["machine1 and machine3 are in separate clusters"]
         );
+    }
+
+    #[test]
+    fn only_a_member_that_answers_differently_is_a_split() {
+        use crate::readiness::fixtures::{answer, frozen, moved, refused, survey};
+        let pair = || answer(&[moved(1), moved(2)]);
+        for (own, other, cause, running) in [
+            (pair(), answer(&[moved(2), moved(1)]), "", 2),
+            (pair(), refused(), "", 1),
+            (pair(), frozen(), "", 2),
+            (Err(Error::Tls), Err(Error::Closed), "", 2),
+            (pair(), answer(&[moved(2)]), "machine2's Alertmanager runs alone", 2),
+            (pair(), Err(Error::Closed), "machine2: 10.99.0.2:9094 closes the connection", 2),
+            (refused(), answer(&[moved(2)]), "machine1: nothing listens on", 1),
+        ] {
+            let splits = find_splits(survey([(1, own), (2, other)]));
+            let causes = splits.causes.concat();
+            assert!(causes.starts_with(cause) && causes.is_empty() == cause.is_empty(), "{causes}");
+            assert_eq!(splits.running, running, "{cause}");
+        }
     }
 
     #[test]

@@ -1,55 +1,25 @@
 //! The outcome of the check for each situation, as machine1 of three sees it.
 
-use std::path::Path;
-
 use super::NotJoined;
 use super::decision::{Judge, LocalFacts, MemberFacts, Purpose};
 use super::obstacle::Obstacle;
 use super::splits::Responder;
-use crate::alertmanager::census::Identity;
-use crate::alertmanager::census::own_member;
-use crate::alertmanager::memberlist::{Alive, Member};
+use crate::alertmanager::memberlist::Alive;
+use crate::alertmanager::survey::Identity;
+use crate::alertmanager::survey::own_member;
 use crate::cli::commands::status::tests::{peer, status};
-use crate::config::model::Config;
-use crate::config::parser;
 use crate::deployment::Deployment;
 use crate::health::cluster::tests::{healthy, say};
 use crate::health::cluster::{Cluster, GossipPort};
 use crate::health::status::{PeerStatus, Status};
-use crate::tunnel::{PublicKey, Trouble};
+use crate::readiness::fixtures::{config, key, member, moved, not_moved};
+use crate::tunnel::Trouble;
 
 /// The facts of one poll. The default is a healthy cluster on the overlay.
 struct Scene {
     status: Status,
     local: LocalFacts,
     members: MemberFacts,
-}
-
-fn key(number: u8) -> String {
-    PublicKey::from_bytes([number * 8; 32]).to_string()
-}
-
-fn config() -> Config {
-    let block = |n| {
-        let key = key(n);
-        format!(
-            "[[peer]]\nname = 'machine{n}'\npublic_key = '{key}'\nallowed_ips = ['10.99.0.{n}/32']\n"
-        )
-    };
-    let shared_config = parser::parse_for_all(&[1, 2, 3].map(block).concat(), Path::new("a.toml"));
-    shared_config.unwrap().for_addresses(&["10.99.0.1/32".parse().unwrap()])
-}
-
-fn member(number: u8) -> Member {
-    Member { name: format!("machine{number}"), address: moved(number).0 }
-}
-
-fn moved(number: u8) -> Identity {
-    (([10, 99, 0, number], 9094).into(), vec![number])
-}
-
-fn not_moved(number: u8) -> Identity {
-    (([192, 0, 2, number], 9094).into(), vec![number])
 }
 
 impl Scene {

@@ -12,7 +12,6 @@ mod ports;
 
 use std::path::Path;
 
-use crate::alertmanager::live_cluster;
 use crate::config::Errors;
 use crate::config::model::Config;
 use crate::control::uapi::{ClientError, fetch_status};
@@ -21,6 +20,7 @@ use crate::deployment::Deployment;
 use crate::health::status::Status;
 use crate::health::warning::{Kind, Warning};
 use crate::pages::MIGRATION_PAGE;
+use crate::readiness::live::split::split_by_strict;
 
 /// What a conflict is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,7 +175,7 @@ impl<'a> Proposal<'a> {
     }
 
     fn live_cluster(&self) -> Option<Conflict> {
-        let split = live_cluster::split_by_strict(self.config, self.deployment)?;
+        let split = split_by_strict(self.config, self.deployment)?;
         if split.is_guess || !self.is_new_on_host(InService::is_empty) {
             return Some(Conflict::warning(Subject::LiveCluster, Warning::other(split.warning())));
         }

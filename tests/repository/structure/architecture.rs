@@ -31,7 +31,7 @@ const JUDGE_MAY_USE: &str = "
     container::engine::Details
     alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT}
     alertmanager::flags::{Flags, Migration, START_DELAY, parse_address, parse_duration} launcher::timers::
-    alertmanager::{live_cluster::NextStep, memberlist::Alive, observe::{api::Labels, observed::stale}}";
+    readiness::live::advice::NextStep alertmanager::{memberlist::Alive, observe::{api::Labels, observed::stale}}";
 
 /// The ways to do I/O with the standard library, or with one of the types above.
 const JUDGE_MUST_NOT_NAME: &str = "fs io thread rustix libc Command Instant SystemTime TcpStream UdpSocket
@@ -59,6 +59,20 @@ fn doctor_judges_without_io() {
     assert!(pure.len() > 20, "only {} files found", pure.len());
     for module in &pure {
         assert_eq!(io_in(module), [""; 0], "in {}", module.path);
+    }
+}
+
+/// A verdict gets plain values, and so needs none of the functions that gather them.
+#[test]
+fn verdicts_of_readiness_do_no_io() {
+    let pure = "joined::decision joined::splits live::verdict peer_flags rejoined standing::verdict strays";
+    let gatherers = "fs thread Instant SystemTime Observed Process in_its_netns of_observed of_peers \
+        of_process of_started on_overlay ping_members take_lists fetch_list fetch_states fetch_cluster";
+    let modules = modules();
+    for name in pure.split_whitespace() {
+        let module = modules.iter().find(|it| it.path == format!("readiness::{name}")).expect(name);
+        let is_named = |word: &&str| module.tokens.iter().any(|token| token == word);
+        assert_eq!(gatherers.split_whitespace().find(is_named), None, "in {name}");
     }
 }
 

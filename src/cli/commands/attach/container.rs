@@ -14,10 +14,9 @@ use crate::alertmanager::container::{self, AlertmanagerContainer};
 use crate::alertmanager::find_member;
 use crate::alertmanager::flags::Migration;
 use crate::alertmanager::launch_mode::LaunchMode;
-use crate::alertmanager::live_cluster::{self, LiveCluster};
+use crate::alertmanager::local_member::LocalMember;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
-use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
 use crate::cli::commands::{Environment, Failure, load, print_outcome, remark};
@@ -35,6 +34,7 @@ use crate::health::strict::TURN_OFF;
 use crate::health::warning::rootless_advice;
 use crate::overlay;
 use crate::pages::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE};
+use crate::readiness::live::{self, advice::proxy_advice, verdict::LiveCluster};
 use crate::setup::conflicts::{Proposal, Subject};
 use crate::setup::container::{Attached, Detached, Host, leaving};
 use crate::setup::port_holder::PortHolder;
@@ -283,7 +283,7 @@ fn refuse_unsafe_attach(
     let running_note =
         running_note.map(|running_note| format!(". {running_note}")).unwrap_or_default();
 
-    let member = Member::find(&host.config)?.filter(|member| {
+    let member = OverlayUse::find(&host.config)?.filter(|member| {
         member.needs_overlay || member.has_overlay_address || member.is_unresponsive
     });
     if let Some(member) = member.filter(|member| !gets_interface(&member.process)) {
@@ -324,7 +324,7 @@ fn refuse_unsafe_attach(
     let would_be_cut_off = |process: &Process| {
         let has_moved = process.launch_mode() == Some(LaunchMode::Overlay);
         !(has_moved && process.in_its_netns(has_strict) == Some(true))
-            && LiveCluster::of(*process, &host.config).is_some()
+            && live::cluster_of(*process, &host.config).is_some()
     };
     if host.config.is_strict() && alertmanagers_inside.iter().any(would_be_cut_off) {
         return Err(refusal(format_args!(
@@ -348,7 +348,7 @@ fn port_holder(container: &AlertmanagerContainer, config: &Config) -> Option<Por
     // Do not report the proxy of a live cluster, which is expected to keep the port until its
     // member restarts.
     let is_live =
-        || container.process.is_some_and(|process| LiveCluster::of(process, config).is_some());
+        || container.process.is_some_and(|process| live::cluster_of(process, config).is_some());
     holder.filter(|holder| !(holder.is_proxy() && is_live()))
 }
 
@@ -387,7 +387,7 @@ fn rootless_note() -> String {
 
 /// Fails if the member depends on the interface, or on the firewall table.
 fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
-    let Some(member) = Member::find(config)? else { return Ok(()) };
+    let Some(member) = OverlayUse::find(config)? else { return Ok(()) };
     let reason = if member.needs_overlay {
         "is in a cluster that gossips over the overlay, and would page on its own without it"
     } else if member.has_overlay_address && member.process.other_container().is_some() {
@@ -419,8 +419,8 @@ fn refuse_dynamic_user_sibling(unit: &Unit) -> Result<(), Failure> {
     }
 }
 
-/// The Alertmanager that has the overlay address.
-struct Member {
+/// How the Alertmanager at the overlay address depends on the interface.
+struct OverlayUse {
     process: Process,
     /// True if the member is not alone, and any member of its cluster is on the overlay.
     needs_overlay: bool,
@@ -430,7 +430,7 @@ struct Member {
     is_unresponsive: bool,
 }
 
-impl Member {
+impl OverlayUse {
     /// Finds an Alertmanager that was started with the overlay address, or that is reachable at
     /// that address and may be in a cluster.
     fn find(config: &Config) -> Result<Option<Self>, Failure> {
@@ -441,17 +441,13 @@ impl Member {
     fn detect(running: Option<&Status>, config: &Config) -> Option<Self> {
         let own = config.own_gossip()?;
         let observe = || {
-            let observed = Observed::on_overlay(&[own.ip()], own.port());
-            let members = observed.own_members();
-            let is_unresponsive = matches!(members, Err(memberlist::Error::Timeout(_)));
-            let members = members.unwrap_or_default();
-            let has_moved = members.iter().any(|(address, _)| config.is_in_overlay(address.ip()));
-            let has_overlay_address = observed.gossip == Some(own);
-            let is_member = has_overlay_address || members.len() > 1 || is_unresponsive;
-            let process = observed.process.filter(|_| is_member)?;
+            let local = LocalMember::on_overlay(&[own.ip()], config, None);
+            let is_unresponsive = matches!(local.listed, Err(memberlist::Error::Timeout(_)));
+            let has_overlay_address = local.gossip == Some(own);
+            let is_member = has_overlay_address || local.has_other_members() || is_unresponsive;
             Some(Self {
-                process,
-                needs_overlay: members.len() > 1 && has_moved,
+                process: local.process.filter(|_| is_member)?,
+                needs_overlay: local.has_other_members() && local.lists_moved_member(config),
                 has_overlay_address,
                 is_unresponsive,
             })
@@ -571,7 +567,7 @@ fn deploy_order(
         "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
          \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"
     );
-    match container.process.and_then(|process| LiveCluster::of(process, config)) {
+    match container.process.and_then(|process| live::cluster_of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
             format!(
                 "{DO_NOT_DEPLOY_YET} {}",
@@ -581,7 +577,7 @@ fn deploy_order(
         Some(LiveCluster { is_proxied: true, .. }) => {
             format!(
                 "{DO_NOT_DEPLOY_YET} It is in a live cluster. {ROLLING_RESTART} {}",
-                live_cluster::proxy_advice()
+                proxy_advice()
             )
         }
         Some(_) => format!("{DO_NOT_DEPLOY_YET} It is in a live cluster. {ROLLING_RESTART}"),
