@@ -9,10 +9,11 @@ use std::time::Duration;
 use super::find_member::is_proxy;
 use super::flags::Flags;
 use super::memberlist::{Alive, Error};
-use super::observe::discover::Process;
+use super::observe::discover::{self, Process};
 use super::observe::observed::Observed;
 use super::observe::{listeners, sockets};
 use super::{membership, strict, survey};
+use crate::config::DEFAULT_GOSSIP_PORT;
 use crate::config::model::Config;
 use crate::control::uapi::fetch_label;
 use crate::overlay;
@@ -21,7 +22,7 @@ use crate::overlay;
 pub(crate) struct LocalMember {
     /// `None` if the process is hidden, as from a sidecar.
     pub(crate) process: Option<Process>,
-    /// The time since the process started.
+    /// The result of [`Observed::age`].
     pub(crate) age: Option<Duration>,
     pub(crate) flags: Option<Flags>,
     /// The result of [`choose_label`].
@@ -123,6 +124,20 @@ impl LocalMember {
         )
     }
 
+    /// Observes the Alertmanager of the caller's network namespace, whose process the caller may not
+    /// inspect: from a sidecar, in the container of `run`, or without root.
+    pub(crate) fn of_hidden(config: Option<&Config>, label: Option<&str>) -> Self {
+        let visible = discover::alertmanagers().filter(|found| found.other_container().is_none());
+        let visible = Vec::from_iter(visible);
+        let only = visible.first().filter(|_| visible.len() == 1);
+
+        let overlay = Vec::from_iter(config.and_then(Config::own_address));
+        let port = config.map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);
+        let observed = Observed::of_hidden(only.map(Process::flags), &overlay, port);
+        let local = Self::of_observed(&observed, config, label);
+        Self { age: local.age.or_else(|| only?.age()), ..local }
+    }
+
     /// Completes an observation, in the same network namespace.
     pub(crate) fn of_observed(
         observed: &Observed,
@@ -151,7 +166,7 @@ impl LocalMember {
 
         Self {
             process: observed.process,
-            age: observed.process.and_then(|process| process.age()),
+            age: observed.age(),
             flags: observed.flags.clone(),
             label,
             gossip,
@@ -189,6 +204,11 @@ impl LocalMember {
             Some(process) => process.in_its_netns(ping).unwrap_or_else(|| listed.clone()),
             None => ping(),
         }
+    }
+
+    /// Returns true if it listens on an overlay address, or advertises one.
+    pub(crate) fn has_moved(&self, config: &Config) -> bool {
+        self.gossip.iter().chain(&self.advertised).any(|address| config.is_in_overlay(address.ip()))
     }
 
     pub(crate) fn has_tls(&self) -> bool {

@@ -13,7 +13,11 @@ use crate::config::netns::Container;
 use crate::container::engine::Docker;
 use crate::sys::systemd::is_booted;
 
+/// The prefix of an argument that names a container instead of a unit.
+pub(crate) const PREFIX: &str = "docker:";
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) const SEVERAL: &str = "several Alertmanagers run; name one with --member";
 
 /// Which Alertmanager is the member.
 pub(crate) enum Target<'a> {
@@ -31,7 +35,19 @@ pub(crate) enum PollError {
     Permanent(String),
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    /// Parses the value of `--member`: a unit's name, or `docker:NAME`.
+    pub(crate) fn parse(member: Option<&'a str>, docker_socket: &Path) -> Result<Self, String> {
+        let Some(member) = member else { return Ok(Self::Any) };
+        if !member.starts_with(PREFIX) {
+            return Ok(Self::Unit(member));
+        }
+        match Netns::parse(member, docker_socket) {
+            Ok(Netns::Container(container)) => Ok(Self::Container(container)),
+            _ => Err(format!("{member:?} names no container; write docker:NAME")),
+        }
+    }
+
     /// Returns the member's process; `None` if it is certain that no member runs.
     ///
     /// `config_path` is the configuration file that hushwire's service uses.
@@ -93,8 +109,6 @@ fn only_alertmanager() -> Result<Option<Process>, PollError> {
     match find_member::processes()[..] {
         [] => Ok(None),
         [only] => Ok(Some(only)),
-        _ => Err(PollError::Permanent(
-            "several Alertmanagers run; name one with --member".to_owned(),
-        )),
+        _ => Err(PollError::Permanent(SEVERAL.to_owned())),
     }
 }

@@ -7,6 +7,7 @@
 //! - [`standing`]: the member is absent, alone, in such a cluster or on the overlay, for automation
 //! - [`joined`]: `wait --joined`, which also passes while a cluster moves to the overlay
 //! - [`rejoined`]: the member reaches the others at their own addresses, as after a rollback
+//! - [`next`]: `wait --next`, which asks one of these two, and then waits for the member's alerts
 //! - [`peer_flags`]: which peers have joined a member that was just attached
 //! - [`strays`]: which members have not moved
 //! - [`tunnels`]: `wait --tunnels`, which needs no member
@@ -19,6 +20,7 @@ pub(crate) mod connectivity;
 mod fixtures;
 pub(crate) mod joined;
 pub(crate) mod live;
+pub(crate) mod next;
 pub(crate) mod peer_flags;
 pub(crate) mod port_probe;
 pub(crate) mod rejoined;
@@ -39,7 +41,7 @@ use witnesses::{Reporters, not_reported};
 
 use crate::alertmanager::flags::{Flags, START_DELAY};
 use crate::alertmanager::local_member::{ApiState, choose_label};
-use crate::alertmanager::memberlist::{self, Alive, Error, Member};
+use crate::alertmanager::memberlist::{Alive, Error, Member};
 use crate::alertmanager::observe::observed::Observed;
 use crate::alertmanager::survey::{member_of, own_member};
 use crate::config::model::Config;
@@ -82,15 +84,6 @@ pub(crate) struct Progress {
     /// The value of `--dispatch.start-delay`: how long a newly started member sends no
     /// notifications.
     pub(crate) start_delay: Duration,
-}
-
-/// The members' responses to one poll.
-struct Exchange {
-    /// The member list of each member, in the order in which the members were given.
-    results: Vec<Result<Alive, Error>>,
-    /// The silences and notifications that members lack; `None` if any member has failed to send
-    /// its state.
-    missing_entries: Option<Vec<String>>,
 }
 
 /// The state of the checks, across polls.
@@ -153,8 +146,8 @@ impl Convergence {
             self.replication = Replication::default();
         }
         let timeout = time_left.clamp(MIN_EXCHANGE_TIMEOUT, MAX_EXCHANGE_TIMEOUT);
-        let Exchange { results, missing_entries } =
-            self.exchange(&members, label.as_deref().unwrap_or_default(), timeout, status.time);
+        let (results, missing_entries) =
+            self.replication.exchange(&members, label.as_deref(), timeout, status.time);
         let is_complete = missing_entries.is_some();
         let is_cut_short = time_left < MAX_POLL_INTERVAL && results.iter().any(is_timeout);
 
@@ -194,23 +187,6 @@ impl Convergence {
             pause,
             start_delay: timers.start_delay,
         })
-    }
-
-    /// Requests the state of all members, and repeats the request if comparing the states takes
-    /// several passes. `now` is the Unix time.
-    fn exchange(
-        &mut self,
-        members: &[Member],
-        label: &str,
-        timeout: Duration,
-        now: f64,
-    ) -> Exchange {
-        let mut results = Vec::new();
-        let missing_entries = self.replication.missing(members, now as i64, |visit| {
-            results = memberlist::fetch_states(members, label, timeout, visit);
-            results.iter().all(Result::is_ok)
-        });
-        Exchange { results, missing_entries }
     }
 
     /// Returns the members that can be queried, and why the others cannot.
@@ -315,8 +291,8 @@ fn not_loaded(name: &str) -> String {
 }
 
 fn local(address: SocketAddr, observed: &Observed) -> Local {
-    let age = observed.process.and_then(|process| process.age());
-    Local { address, api: ApiState::of(observed), is_api_open: observed.is_api_open, age }
+    let (api, age) = (ApiState::of(observed), observed.age());
+    Local { address, api, is_api_open: observed.is_api_open, age }
 }
 
 /// Returns the timers of the local Alertmanager, and assumes that the other members use the same

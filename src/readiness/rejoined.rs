@@ -5,6 +5,9 @@ use crate::alertmanager::local_member::LocalMember;
 use crate::alertmanager::memberlist::Alive;
 use crate::text;
 
+pub(crate) const ADVICE: &str =
+    "Check its own --cluster.peer flags, and that the old gossip port is open on all machines";
+
 /// Returns why the member has not rejoined.
 ///
 /// `unreachable` are the listed members that do not answer a ping. Being listed is not enough:

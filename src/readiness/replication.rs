@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
-use crate::alertmanager::memberlist::{Entry, Kind, Member};
+use crate::alertmanager::memberlist::{self, Alive, Entry, Error, Kind, Member};
 use crate::text;
 
 /// The maximum number of entries in one baseline. Each takes about 40 bytes.
@@ -19,7 +20,7 @@ const MAX_ENTRIES: usize = 200_000;
 const CLOCK_MARGIN: i64 = 60;
 
 /// Receives an entry and the index of the member that has it.
-pub(super) type Visit<'a> = &'a (dyn Fn(usize, Entry) + Sync);
+type Visit<'a> = &'a (dyn Fn(usize, Entry) + Sync);
 
 /// The comparison of the members' states, across polls.
 #[derive(Default)]
@@ -29,11 +30,28 @@ pub(super) struct Replication {
 }
 
 impl Replication {
+    /// Requests the state of all members, and repeats that if the comparison takes several passes.
+    /// Returns the list of each member, and the result of [`Self::missing`].
+    pub(super) fn exchange(
+        &mut self,
+        members: &[Member],
+        label: Option<&str>,
+        timeout: Duration,
+        now: f64,
+    ) -> (Vec<Result<Alive, Error>>, Option<Vec<String>>) {
+        let mut lists = Vec::new();
+        let missing = self.missing(members, now as i64, |visit| {
+            lists = memberlist::fetch_states(members, label.unwrap_or_default(), timeout, visit);
+            lists.iter().all(Result::is_ok)
+        });
+        (lists, missing)
+    }
+
     /// Describes the entries that each member lacks at the Unix time `now`.
     ///
     /// `pass` streams the entries of all members, and returns false if a request has failed. In
     /// that case, this function returns `None`.
-    pub(super) fn missing(
+    fn missing(
         &mut self,
         members: &[Member],
         now: i64,

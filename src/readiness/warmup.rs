@@ -28,12 +28,12 @@ pub(super) struct Local {
     pub(super) api: ApiState,
     /// True if the port of the API is open. A member that is only slow to respond keeps its alerts.
     pub(super) is_api_open: bool,
-    /// The age of its process.
+    /// How long it has been able to receive alerts.
     pub(super) age: Option<Duration>,
 }
 
 /// The delays after startup during which Alertmanager sends no notifications.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Timers {
     pub(super) settle: Duration,
     pub(super) start_delay: Duration,
@@ -48,10 +48,10 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// `state` completes "its Alertmanager …", and `time_left` is in seconds.
-    fn new(member: &Member, state: &str, time_left: f64) -> Self {
+    /// `time_left` is in seconds.
+    fn new(subject: &str, state: &str, time_left: f64) -> Self {
         Self {
-            text: format!("{}'s Alertmanager {state}", member.name),
+            text: format!("{subject} {state}"),
             time_left: Duration::try_from_secs_f64(time_left).unwrap_or(Duration::MAX),
         }
     }
@@ -96,7 +96,7 @@ impl Warmup {
         timers: Timers,
     ) -> Vec<Pending> {
         if local.is_some_and(|local| !local.is_api_open) {
-            self.api_closed_at = Some(now);
+            self.note_closed_api(now);
         }
         // Forget when we first saw a member that fails to respond. It may be restarting, and with
         // --cluster.peer-name, the new instance has the same name as the old one.
@@ -106,9 +106,9 @@ impl Warmup {
         let mut pending = Vec::new();
         for (member, alive) in lists {
             let local = local.filter(|local| local.address == member.address);
-            let age = self.age(now, member, alive, local);
+            let age = self.age(now, member.address, alive, local);
             pending.extend(self.first_unmet_condition(
-                member,
+                &format!("{}'s Alertmanager", member.name),
                 age,
                 local.map(|local| local.api),
                 timers,
@@ -117,58 +117,74 @@ impl Warmup {
         pending
     }
 
+    /// Like [`Self::pending`], for the local member alone. `alive` is its own list.
+    pub(super) fn pending_here(
+        &mut self,
+        now: f64,
+        alive: &Alive,
+        local: &Local,
+        timers: Timers,
+    ) -> Option<Pending> {
+        let age = self.age(now, local.address, alive, Some(local));
+        self.first_unmet_condition("Alertmanager", age, Some(local.api), timers)
+    }
+
+    /// Records that the local member cannot receive alerts at this time.
+    pub(super) fn note_closed_api(&mut self, now: f64) {
+        self.api_closed_at = Some(now);
+    }
+
     /// Returns the first condition that a member does not meet yet. `api` is given only for the
     /// local member.
     fn first_unmet_condition(
         &self,
-        member: &Member,
+        subject: &str,
         age: Age,
         api: Option<ApiState>,
         timers: Timers,
     ) -> Option<Pending> {
         if api == Some(ApiState::Settling) {
-            return Some(Pending::new(member, "is still settling", 0.0));
+            return Some(Pending::new(subject, "is still settling", 0.0));
         }
         if api == Some(ApiState::Silent) && age.seconds < API_OPEN_TIMEOUT {
-            return Some(Pending::new(member, "does not respond on its API yet", 0.0));
+            return Some(Pending::new(subject, "does not respond on its API yet", 0.0));
         }
 
         let time_left = timers.settle.as_secs_f64() + STARTUP_MARGIN - age.seconds;
         let may_be_settling = api.map_or(age.is_start_known, |api| api != ApiState::Ready);
         if time_left > 0.0 && may_be_settling {
             let state = format!("may be settling for another {} s", time_left.ceil());
-            return Some(Pending::new(member, &state, time_left));
+            return Some(Pending::new(subject, &state, time_left));
         }
 
         let time_left = timers.start_delay.as_secs_f64() + STARTUP_MARGIN - age.seconds;
         if time_left > 0.0 && !timers.start_delay.is_zero() {
             let state =
                 format!("may not notify for another {} s ({START_DELAY})", time_left.ceil());
-            return Some(Pending::new(member, &state, time_left));
+            return Some(Pending::new(subject, &state, time_left));
         }
 
         let time_left = self.resend_interval.as_secs_f64() - age.seconds;
         if time_left > 0.0 {
             let state = format!("needs another {} s for Prometheus to resend", time_left.ceil());
-            return Some(Pending::new(member, &state, time_left));
+            return Some(Pending::new(subject, &state, time_left));
         }
         None
     }
 
-    fn age(&mut self, now: f64, member: &Member, alive: &Alive, local: Option<&Local>) -> Age {
+    fn age(&mut self, now: f64, address: SocketAddr, alive: &Alive, local: Option<&Local>) -> Age {
         // After a restart, the list may have the old name too. Take the last name, because
         // generated names sort by time.
-        let name =
-            alive.iter().rfind(|(address, _)| *address == member.address).map(|(_, name)| name);
-        let instance = Instance { address: member.address, name: name.cloned() };
+        let name = alive.iter().rfind(|(listed, _)| *listed == address).map(|(_, name)| name);
+        let instance = Instance { address, name: name.cloned() };
         let first_seen = *self.first_seen.entry(instance).or_insert(now);
 
         let start_from_name =
             name.and_then(|name| ulid_time(name)).filter(|start| *start < now + MAX_CLOCK_SKEW);
-        let start_from_process =
-            local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
-        let known_start = start_from_name.or(start_from_process);
-        let mut start = known_start.map_or(first_seen, |start| start.min(first_seen));
+        let start_from_name = start_from_name.map(|start| start.min(first_seen));
+        let start_from_age = local.and_then(|local| local.age).map(|age| now - age.as_secs_f64());
+        let known_start = start_from_name.into_iter().chain(start_from_age).reduce(f64::max);
+        let mut start = known_start.unwrap_or(first_seen);
 
         if local.is_some_and(|local| local.is_api_open)
             && let Some(closed_at) = self.api_closed_at

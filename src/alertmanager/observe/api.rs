@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,8 @@ pub(crate) struct Api {
     /// The value of `--web.route-prefix`, without a slash at its end.
     prefix: String,
     cluster: Cluster,
+    /// When Alertmanager set up its API. That is after its first attempt to reach each peer.
+    pub(super) opened: Option<Timestamp>,
     pub(crate) version: String,
     /// The loaded configuration as YAML, without its secrets.
     pub(crate) configuration: String,
@@ -111,6 +114,9 @@ pub(crate) struct Status {
     version: Version,
     #[serde(default)]
     config: Configuration,
+    /// Despite its name, this is a point in time.
+    #[serde(default)]
+    uptime: String,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -295,9 +301,17 @@ fn query_status(listener: SocketAddr, password: Option<Password>) -> io::Result<
         }
     };
 
-    let Status { cluster, version, config } = status;
+    let Status { cluster, version, config, uptime } = status;
     let (version, configuration) = (version.version, config.original);
-    Ok(Api { address, password, prefix, cluster, version, configuration })
+    Ok(Api {
+        address,
+        password,
+        prefix,
+        cluster,
+        opened: uptime.parse().ok(),
+        version,
+        configuration,
+    })
 }
 
 fn get<T: Serialize + DeserializeOwned>(

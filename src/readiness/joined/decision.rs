@@ -103,9 +103,7 @@ impl LocalFacts {
     ) -> Self {
         // A member that listens on all addresses is not blocked if it advertises its overlay
         // address.
-        let is_outside = |address: SocketAddr| !config.is_in_overlay(address.ip());
-        let is_outside =
-            local.gossip.is_some_and(is_outside) && local.advertised.is_none_or(is_outside);
+        let is_outside = local.gossip.is_some() && !local.has_moved(config);
         // Consult both sources: the daemon's warning can be a moment late, and reading the firewall
         // rules needs CAP_NET_ADMIN.
         let is_covered = local.is_covered_by_strict
@@ -254,6 +252,7 @@ impl Judge {
             others: responders.iter().skip(1).map(|responder| responder.machine.clone()).collect(),
             outside: outside.map(|responder| responder.machine.clone()).collect(),
             absent: absence_reasons,
+            has_same_state: false,
         })
     }
 

@@ -24,10 +24,12 @@ use std::time::Duration;
 
 use decision::{Judge, LocalFacts, MemberFacts, Purpose};
 use obstacle::Obstacle;
+pub(super) use obstacle::{describe_blocked, restore_launcher};
 use splits::unanswered;
 pub(crate) use splits::{EXCHANGE_TIMEOUT, Splits, find_splits};
 
 use super::describe_netns_error;
+use super::replication::Replication;
 use crate::alertmanager::local_member::LocalMember;
 use crate::alertmanager::survey::{self, Survey, own_member};
 use crate::config::model::Config;
@@ -48,6 +50,8 @@ pub(crate) struct Joined {
     pub(crate) outside: BTreeSet<String>,
     /// One message for each machine without a member, which says why the member counts as absent.
     pub(crate) absent: Vec<String>,
+    /// True if the members' states were compared, and agree.
+    pub(crate) has_same_state: bool,
 }
 
 /// Why the member has not joined.
@@ -64,6 +68,8 @@ pub(crate) struct JoinCheck {
     label: Option<String>,
     deployment: Deployment,
     judge: Judge,
+    /// The comparison of the members' states; `None` if the caller needs none.
+    replication: Option<Replication>,
 }
 
 impl fmt::Display for Joined {
@@ -72,6 +78,9 @@ impl fmt::Display for Joined {
         if !self.outside.is_empty() {
             write!(f, "\nstill to move: {}", text::list(&self.outside))?;
         }
+        if self.has_same_state {
+            write!(f, "\nthese members have the same silences")?;
+        }
         self.absent.iter().try_for_each(|observed| write!(f, "\nno member: {observed}"))
     }
 }
@@ -79,12 +88,18 @@ impl fmt::Display for Joined {
 impl JoinCheck {
     /// Returns the check of `hushwire wait --joined`.
     pub(crate) fn new(label: Option<String>, deployment: Deployment) -> Self {
-        Self { label, deployment, judge: Judge::new(Purpose::Wait) }
+        Self { label, deployment, judge: Judge::new(Purpose::Wait), replication: None }
+    }
+
+    /// Returns the check of `hushwire wait --next`. Once all members have moved, it also compares
+    /// their states.
+    pub(super) fn with_comparison(label: Option<String>, deployment: Deployment) -> Self {
+        Self { replication: Some(Replication::default()), ..Self::new(label, deployment) }
     }
 
     /// Returns the check that `attach` runs before the local member moves to the overlay.
     pub(crate) fn before_move() -> Self {
-        Self { label: None, deployment: Deployment::Host, judge: Judge::new(Purpose::BeforeMove) }
+        Self { judge: Judge::new(Purpose::BeforeMove), ..Self::new(None, Deployment::Host) }
     }
 
     /// Returns the check that `attach` runs after the local member has moved to the overlay. If the
@@ -139,6 +154,21 @@ impl JoinCheck {
             let unanswered = unanswered(&members.responders);
             members.live_elsewhere = survey::live(unanswered, label.unwrap_or_default());
         }
-        self.judge.decide(machines, members, config, status)
+        let mut running = machines.reachable.clone();
+        running.retain(|member| !members.closed_members.contains(member));
+        let joined = self.judge.decide(machines, members, config, status)?;
+
+        let Some(replication) = self.replication.as_mut().filter(|_| joined.outside.is_empty())
+        else {
+            return Ok(joined);
+        };
+        let (_, differences) = replication.exchange(&running, label, timeout, status.time);
+        match differences {
+            Some(differences) if differences.is_empty() => {
+                Ok(Joined { has_same_state: true, ..joined })
+            }
+            Some(differences) => Err(Obstacle::StatesDiffer(differences)),
+            None => Err(Obstacle::NoState),
+        }
     }
 }

@@ -46,6 +46,10 @@ pub(super) enum Obstacle {
     SharedPosition(String),
     /// The daemon has not yet ruled out a firewall in front of the local gossip port.
     PortNotProbed { interface: String },
+    /// A member has failed to send its state for the comparison.
+    NoState,
+    /// Members lack silences or notifications that others have.
+    StatesDiffer(Vec<String>),
 }
 
 impl Obstacle {
@@ -57,8 +61,7 @@ impl Obstacle {
             }
             Self::Tls => return NotJoined::Never(TLS_REFUSAL.to_owned()),
             Self::Blocked(Member { name, .. }) => {
-                let fix = Advice::RestoreLauncher.or(deployment, RESTORE_LAUNCHER);
-                vec![format!("{name}: {BLOCKED}. {fix}")]
+                vec![format!("{name}: {}", describe_blocked(deployment))]
             }
             Self::NoReports(cause) | Self::SharedPosition(cause) => vec![cause],
             Self::BrokenTunnels(causes) => [causes, vec![ASK_DOCTOR.to_owned()]].concat(),
@@ -82,11 +85,22 @@ impl Obstacle {
                 [members, splits, absence_reasons, advice.into_iter().collect()].concat()
             }
             Self::CutOff(cause) => vec![cause, ASK_DOCTOR.to_owned()],
+            Self::NoState => vec!["a member has not sent its silences in time".to_owned()],
+            Self::StatesDiffer(differences) => differences,
             Self::PortNotProbed { interface } => {
                 vec![format!("no connection from {interface} has reached the gossip port here yet")]
             }
         })
     }
+}
+
+/// Returns the message for a local member that `strict` blocks.
+pub(in crate::readiness) fn describe_blocked(deployment: &Deployment) -> String {
+    format!("{BLOCKED}. {}", restore_launcher(deployment))
+}
+
+pub(in crate::readiness) fn restore_launcher(deployment: &Deployment) -> String {
+    Advice::RestoreLauncher.or(deployment, RESTORE_LAUNCHER)
 }
 
 fn describe_out_of_reach(

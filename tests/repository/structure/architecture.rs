@@ -65,9 +65,10 @@ fn doctor_judges_without_io() {
 /// A verdict gets plain values, and so needs none of the functions that gather them.
 #[test]
 fn verdicts_of_readiness_do_no_io() {
-    let pure = "joined::decision joined::splits live::verdict peer_flags rejoined standing::verdict strays";
+    let pure = "joined::decision joined::splits live::verdict next::verdict peer_flags rejoined \
+        standing::verdict strays";
     let gatherers = "fs thread Instant SystemTime Observed Process in_its_netns of_observed of_peers \
-        of_process of_started on_overlay ping_members take_lists fetch_list fetch_states fetch_cluster";
+        of_hidden of_process of_started on_overlay ping_members take_lists fetch_list fetch_states fetch_cluster";
     let modules = modules();
     for name in pure.split_whitespace() {
         let module = modules.iter().find(|it| it.path == format!("readiness::{name}")).expect(name);

@@ -17,9 +17,10 @@ use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::local_member::LocalMember;
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::observe::listeners;
+use crate::alertmanager::target::PREFIX;
 use crate::alertmanager::{memberlist, systemd};
 use crate::cli::DEFAULT_CONFIG;
-use crate::cli::commands::{Environment, Failure, load, print_outcome, remark};
+use crate::cli::commands::{Environment, Failure, docker_socket, load, print_outcome, remark};
 use crate::cli::output::Output;
 use crate::config::model::Config;
 use crate::config::netns::{Container, DOCKER_SOCKET, Selector};
@@ -44,8 +45,6 @@ use crate::sys;
 use crate::sys::systemd::{is_booted, systemctl};
 use crate::text::{shell, wrap};
 
-/// The prefix of an argument that names a container instead of a unit.
-pub(crate) const PREFIX: &str = "docker:";
 /// The timeout for Docker's responses. It is long because Docker does not answer requests about a
 /// container while it is starting that container.
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -196,9 +195,7 @@ pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failur
     }
 
     let target = format!("{PREFIX}{}", name.trim_end_matches(".service"));
-    let configured =
-        Document::read_shared(Path::new(DEFAULT_CONFIG)).and_then(|file| file.settings());
-    let socket = configured.map_or_else(|_| DOCKER_SOCKET.into(), |config| config.docker_socket);
+    let socket = docker_socket(Path::new(DEFAULT_CONFIG));
 
     let found = match Netns::parse(&target, &socket) {
         Ok(Netns::Container(Container { which, .. })) => {
