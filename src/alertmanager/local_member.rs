@@ -127,9 +127,9 @@ impl LocalMember {
     /// Observes the Alertmanager of the caller's network namespace, whose process the caller may not
     /// inspect: from a sidecar, in the container of `run`, or without root.
     pub(crate) fn of_hidden(config: Option<&Config>, label: Option<&str>) -> Self {
-        let visible = discover::alertmanagers().filter(|found| found.other_container().is_none());
-        let visible = Vec::from_iter(visible);
-        let only = visible.first().filter(|_| visible.len() == 1);
+        let may_be_it = |found: &Process| found.is_hidden() && found.other_container().is_none();
+        let candidates = Vec::from_iter(discover::alertmanagers().filter(may_be_it));
+        let only = candidates.first().filter(|_| candidates.len() == 1);
 
         let overlay = Vec::from_iter(config.and_then(Config::own_address));
         let port = config.map_or(DEFAULT_GOSSIP_PORT, Config::gossip_port);

@@ -34,8 +34,8 @@ impl Exception {
             ),
             Self::OneAddress(ip) => {
                 let on_host = format!(
-                    "run `hushwire attach {unit} --migrate listen` on each machine, two minutes apart, or give \
-                     a container's launcher that option"
+                    "run `hushwire attach {unit} --migrate listen` on one machine at a time, or give \
+                     a container's launcher that option, and run `hushwire wait --next` after each"
                 );
                 format!(
                     "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a \
@@ -88,8 +88,8 @@ pub(crate) fn next_step(
             (_, None) => {
                 let proxies = if outside.is_proxied { proxy_advice() + ". " } else { String::new() };
                 NextStep::Member(format!(
-                    "Alertmanager {finding}. Move its members one after the other, two minutes apart, each when \
-                     `hushwire wait --joined` passes. {proxies}Here, {}",
+                    "Alertmanager {finding}. Move its members one after the other, with \
+                     `hushwire wait --joined` before each, and `hushwire wait --next` after it. {proxies}Here, {}",
                     fix()
                 ))
             }

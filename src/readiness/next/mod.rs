@@ -8,6 +8,7 @@ mod verdict;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::process::geteuid;
 use verdict::{Check, Setup};
 
 use super::joined::{JoinCheck, NotJoined};
@@ -22,6 +23,7 @@ use crate::alertmanager::systemd::record;
 use crate::alertmanager::target::{PollError, SEVERAL, Target};
 use crate::config::Netns;
 use crate::config::model::Config;
+use crate::container::engine;
 use crate::control::uapi::ClientError;
 use crate::deployment::Deployment;
 use crate::health::status::Status;
@@ -160,9 +162,6 @@ impl<'a> NextCheck<'a> {
         }
 
         let mut processes = find_member::processes();
-        if processes.is_empty() {
-            return Ok(None);
-        }
         let is_on_overlay = |process: &Process| {
             tunnel.config.is_some_and(|config| find_member::is_on_overlay(*process, config))
         };
@@ -171,8 +170,10 @@ impl<'a> NextCheck<'a> {
         // While an attached member restarts, a neighbour must not pass for it.
         if processes.iter().any(is_on_overlay) {
             processes.retain(is_on_overlay);
-        } else if let Some(netns) = tunnel.netns() {
-            processes.retain(|process| is_selected(*process, netns, tunnel.path));
+        } else if let Some(netns) = tunnel.netns().filter(|_| self.deployment.is_host()) {
+            processes = processes_in(netns).map_err(yet)?;
+        } else if processes.is_empty() {
+            return Ok(None);
         } else if !units.is_empty() {
             processes.retain(|process| process.unit().is_some_and(|unit| units.contains(&unit)));
         } else if processes.iter().any(has_launcher) {
@@ -248,14 +249,14 @@ fn yet(cause: String) -> NotJoined {
     NotJoined::Yet(vec![cause])
 }
 
-/// Returns true if a process runs where the configuration puts the interface.
-fn is_selected(process: Process, netns: &Netns, path: &Path) -> bool {
-    match netns {
-        Netns::Container(container) => {
-            matches!(Target::Container(container.clone()).find(path), Ok(Some(found)) if found == process)
-        }
-        _ => !process.is_in_this_namespace(),
-    }
+/// Returns the Alertmanagers in the network namespace that gets the interface.
+fn processes_in(netns: &Netns) -> Result<Vec<Process>, String> {
+    let here = || find_member::processes().into_iter().filter(Process::is_in_this_namespace);
+    let found = engine::namespace(netns).and_then(|found| found.inside(|| here().collect()).ok());
+    found.ok_or_else(|| match geteuid().is_root() {
+        true => format!("no Alertmanager runs in {netns}"),
+        false => format!("only root can look into {netns}"),
+    })
 }
 
 fn describe_silence(local: &LocalMember) -> String {
