@@ -21,6 +21,8 @@ set -Eeuo pipefail
 
 # The underlay's subnet of each booted machine, its first process, and its systemd-nspawn.
 readonly SUBNETS=([1]=192.0.2 [2]=198.51.100 [3]=203.0.113)
+# `attach` and `detach` get this option. With so short a pause, pages may be late, but none may be lost or repeated.
+readonly SHORT_PAUSE=--alert-resend=1
 leaders=() nspawns=()
 
 main() {
@@ -110,7 +112,13 @@ until_true() {
 
 # on COMMAND...: runs a command on the booted machine.
 on() {
+  [[ "$1 ${2-}" != hushwire\ @(attach|detach) || $* == *--@(alert-resend|help)* ]] || ! has_short_pause || set -- "$@" "$SHORT_PAUSE"
   nsenter --target "$leader" --mount --net --pid --uts --ipc --cgroup -- "$@"
+}
+
+# Returns true unless the step wants the full pause after a restart, or the installed release has none.
+has_short_pause() {
+  ! "${has_full_pause:-false}" && [[ $(on hushwire attach --help 2>/dev/null) == *--alert-resend* ]]
 }
 
 # Mounts the scratch directory, and starts the receiver of notifications.

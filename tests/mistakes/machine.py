@@ -1,6 +1,7 @@
 """A Debian machine that systemd-nspawn boots on the bridge of this network namespace."""
 
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -125,6 +126,8 @@ class Machine:
         shutil.rmtree(self.folder / "docker", ignore_errors=True)
 
     def _start(self, command: str) -> subprocess.Popen[bytes]:
+        # No Prometheus runs here, so a pause for its alerts would only take time.
+        command = re.sub("hushwire (attach|detach) (?!docker:)", r"\g<0>--alert-resend=0 ", command)
         enter = ["nsenter", f"--target={self.leader}", "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup"]
         return subprocess.Popen(
             [*enter, "timeout", "--signal=KILL", str(COMMAND_TIMEOUT), "sh", "-c", command],

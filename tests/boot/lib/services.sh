@@ -7,7 +7,12 @@ start_tunnels() {
   type_on_each block:quick-start-start
 }
 
-# It omits the pause between two machines: without it, pages may be late, but none may be lost or repeated.
+# The shared file lacks machine3.
+start_two_tunnels() {
+  local leaders=([1]="${leaders[1]}" [2]="${leaders[2]}")
+  start_tunnels
+}
+
 move_members() {
   type_on_each block:quick-start-attach
   said 'all members have moved'

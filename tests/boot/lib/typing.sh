@@ -69,6 +69,8 @@ add_sudo_user() {
 for_machine() {
   local commands
   commands=$(with_addresses <<<"$1")
+  [[ $commands != *'hushwire '@(at|de)tach* ]] || ! has_short_pause ||
+    commands=$(sed -E "/--alert-resend/!s/hushwire (at|de)tach /&$SHORT_PAUSE /g" <<<"$commands")
   "${has_terminal:-false}" || commands=$(sed -E 's/(docker compose (exec|run))( -T)?/\1 -T/' <<<"$commands")
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   printf '%s\n' "${commands//docker /$engine }"

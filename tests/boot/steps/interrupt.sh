@@ -46,9 +46,23 @@ interrupted_attach() {
   until_true 20 on journalctl --identifier hushwire --grep '^attach .* has finished' || fail 'the journal lacks the outcome'
   listens 10.99.0.1:9094
   succeeds hushwire attach "$DEBIAN"
+  signal_ends_only_the_wait
   on_other_member stop
-  succeeds hushwire attach "$DEBIAN"
+  succeeds hushwire attach "$DEBIAN" --no-timers
   said 'already attached'
+}
+
+signal_ends_only_the_wait() {
+  local attach
+  : >"$work/attach"
+  on "${AS_JOB[@]}" hushwire attach "$DEBIAN" --no-timers >"$work/attach" 2>&1 &
+  attach=$!
+  until_true 60 grep '^waiting' "$work/attach" || fail "attach does not wait: $(<"$work/attach")"
+  on sh -c 'kill -INT -$(cat /run/job)'
+  ! wait "$attach" || fail "attach succeeded: $(<"$work/attach")"
+  tee "$work/said" <"$work/attach"
+  said 'has finished. Run `hushwire wait --next` before you restart another member'
+  listens 10.99.0.1:9094
 }
 
 # fails_while_waiting COMMAND...: runs a command once `attach` waits. That must then fail, without a restart.

@@ -342,3 +342,51 @@ migrate_project() {
   project '[-+ ]' | sed "s/--wait=30,/& --migrate, $1,/" >"$tree$COMPOSE_FILE"
   type_in "$DEPLOY_MEMBER"
 }
+
+# The other half of tests/machines/rollout/verdicts.rs. No refusal restarts a member.
+attach_verdicts() {
+  expects_plaintext=true
+  create_certificate "$THREE_HOSTS"
+  with_two_machines
+  on_each install_package
+  on_each start_service one_address_flags
+  start_tunnels
+  on_each counts_members 2
+  refuses_to_move "It listens only on ${HOSTS[1]}"
+
+  restart_all_with tls_flags
+  refuses_to_move 'It gossips over TLS'
+
+  restart_all_with patient_flags
+  use_machine 2 && succeeds systemctl kill --signal STOP "$DEBIAN"
+  refuses_to_move 'machine2: 10.99.0.2:9094'
+  use_machine 2 && succeeds systemctl kill --signal CONT "$DEBIAN"
+
+  nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 51820 drop; }'
+  refuses_to_move 'the tunnel to machine2 is down'
+  nft delete table ip between
+
+  restart_all_with default_flags
+  move_members
+  set_strict '"prometheus"'
+  roll_out block:reload
+  use_machine 1
+  refuses 'strict is still in force' hushwire detach "$DEBIAN" --restore
+  succeeds hushwire detach "$DEBIAN" --restore --force
+  refuses 'strict blocks the gossip of the old cluster' hushwire attach "$DEBIAN" --migrate listen
+  succeeds hushwire attach "$DEBIAN"
+  said 'joined: machine2'
+}
+
+# restart_all_with FLAGS: that function prints a member's flags.
+restart_all_with() {
+  on_each succeeds systemctl stop "$DEBIAN"
+  on_each start_service "$1"
+  on_each counts_members 2
+}
+
+# The member goes on listing one that no longer answers.
+patient_flags() {
+  default_flags
+  echo --cluster.probe-interval=1h
+}

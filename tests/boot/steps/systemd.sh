@@ -214,8 +214,11 @@ separate_members() {
 
   # The old port stays closed during the rollback.
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'
-  type_on_each block:roll-back-members
-  said 'has not rejoined its cluster'
+  use_machine 1
+  type_failing "$(guide_block block:roll-back-members)"
+  said 'Check its own --cluster.peer flags, and that the old gossip port is open'
+  said 'Nothing was undone'
+  listens '*:9094'
 }
 
 # The members' flags name each other, but a firewall blocks the gossip port. Each has a silence of its own.
@@ -250,12 +253,6 @@ other_port() {
   finish_migration
   roll_back
   nothing_is_lost
-}
-
-# The reader forgets machine3.
-start_two_tunnels() {
-  local leaders=([1]="${leaders[1]}" [2]="${leaders[2]}")
-  start_tunnels
 }
 
 # repairs_overlay COMMAND TEXT: the command starts a firewall that allows port 51820, but not hush0: first on the machine that

@@ -127,7 +127,7 @@ fn start_patient_members<'lab>(lab: &'lab Lab, tunnels: &[Tunnel<'_>]) -> [Alert
 
 fn start_tunnels<'lab>(lab: &'lab Lab, strict: &str) -> Vec<Tunnel<'lab>> {
     let identities = Identity::all(2, Family::V4, &[Family::V4]);
-    Tunnel::start_all_with(lab, &identities, &format!("{GOSSIP_ONLY}{strict}"))
+    Tunnel::start_all_with(lab, &format!("{GOSSIP_ONLY}{strict}"), &identities)
 }
 
 #[track_caller]

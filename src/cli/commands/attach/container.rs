@@ -53,7 +53,7 @@ const DOCKER_TIMEOUT: Duration = Duration::from_secs(30);
 /// first run `attach` on all machines, and the guides have further steps before the first deploy.
 const DO_NOT_DEPLOY_YET: &str = "Do not deploy that yet.";
 const ROLLING_RESTART: &str = "Once all machines are attached and `hushwire wait --joined` passes on each, deploy on one \
-    after the other, two minutes apart.";
+    after the other, and run `hushwire wait --next` after each.";
 const MIGRATION_ORDER: &str =
     "Attach the containers on all machines first, and see MIGRATION in `man hushwire`.";
 
@@ -398,7 +398,8 @@ fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
     };
 
     Err(refusal(format_args!(
-        "{} {reason}. First deploy the old file on all machines, two minutes apart, or stop this member",
+        "{} {reason}. First deploy the old file on one machine at a time, with `hushwire wait --next` \
+         after each, or stop this member",
         member.process.describe()
     )))
 }
@@ -561,7 +562,7 @@ fn deploy_order(
     let is_gossip_port_closed =
         container.flags().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
-        "For a new cluster: Once all machines are attached, deploy two minutes apart, as in \
+        "For a new cluster: Once all machines are attached, deploy on one at a time, as in \
          \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"
     );
     match container.process.and_then(|process| live::cluster_of(process, config)) {
