@@ -7,14 +7,12 @@ use std::time::Duration;
 
 use super::uninstall::overlay_addresses;
 use super::verify;
-use crate::alertmanager::find_member::possible_members;
-use crate::alertmanager::flags::TLS_CONFIG;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::local_member::{LocalMember, Trust};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::systemd::Service;
-use crate::alertmanager::systemd::record::{self, LAUNCH, Mode};
-use crate::readiness::live::advice::quick_restart;
+use crate::alertmanager::systemd::advice::{cannot_wrap_message, wrapper_advice};
+use crate::alertmanager::systemd::record::{self, Mode};
 use crate::readiness::peer_flags::Peers;
 use crate::sys::poll::poll_until;
 use crate::sys::systemd::systemctl;
@@ -263,13 +261,6 @@ fn differs_from_published(listen: SocketAddr, mode: Option<Mode<'_>>) -> bool {
     published.is_some_and(|own| own != listen)
 }
 
-fn cannot_wrap_message(name: &str) -> String {
-    format!(
-        "the generator cannot wrap {name}: it needs one ExecStart with a known prefix, no root directory, and \
-         /usr/bin in ExecPaths= if it has NoExecPaths="
-    )
-}
-
 /// Restarts a service, and waits until its Alertmanager runs as the service's record specifies.
 fn restart_and_verify(
     service: &Service,
@@ -345,128 +336,7 @@ fn wait_for_start(name: &str) -> io::Result<(Process, Option<SocketAddr>)> {
         .unwrap_or_else(|| Err(io::Error::other(format!("the API of {name} does not answer"))))
 }
 
-/// Returns advice on which line of a wrapper to change. We cannot rewrite the flags from outside,
-/// because only the wrapper knows Alertmanager's arguments.
-fn wrapper_advice(service: &Service) -> String {
-    let prefix = shell::line(&[LAUNCH, service.name()]);
-    let change = match service.wrapper_line() {
-        Some((line, at)) => {
-            let (before, command) = line.text.split_at(at);
-            let before = before.split_once("hushwire exec ").map_or(before, |(head, _)| {
-                head.trim_end_matches(|c: char| !c.is_whitespace() && !"'\"=".contains(c))
-            });
-            format!(
-                "In {}, line {}, replace\n    {}\nwith\n    {before}{prefix} {command}\nThen run `hushwire attach {}`.",
-                line.file.display(),
-                line.number,
-                line.text,
-                shell::line(&[service.name()]),
-            )
-        }
-        None => {
-            // The line may be in a file that we do not scan. So ask for a restart, after which
-            // `attach` can see the change in the running process.
-            format!(
-                "Where it starts Alertmanager, put this in front of the binary:\n    {prefix}\n\
-                 Then restart the service, and run `hushwire attach {}`.",
-                shell::line(&[service.name()])
-            )
-        }
-    };
-    format!(
-        "{} does not start Alertmanager directly.\n{change}\nThe launch script runs `hushwire exec`, \
-         and also works without hushwire.",
-        service.name()
-    )
-}
-
-/// Returns a warning if a service's Alertmanager uses TLS for gossip. If Alertmanager is running,
-/// its current flags decide, and otherwise the service's files.
-pub(crate) fn tls_warning(service: &Service, restart: Restart) -> Option<String> {
-    let line = service.lines().into_iter().find(|line| line.text.contains(TLS_CONFIG));
-    let has_tls = match service.alertmanager() {
-        Some(process) => process.flags().has_tls(),
-        None => line.is_some(),
-    };
-    if !has_tls {
-        return None;
-    }
-
-    let place = match line {
-        Some(line) => format!("{}, line {}", line.file.display(), line.number),
-        None => service.name().to_owned(),
-    };
-    let next = match restart {
-        Restart::No => "After editing a unit, run `systemctl daemon-reload`.".to_owned(),
-        _ => format!(
-            "Members with and without it cannot gossip, so a running cluster takes {}",
-            quick_restart()
-        ),
-    };
-    Some(format!(
-        "{TLS_CONFIG} must go: remove it from {place}. hushwire encrypts the gossip, and members cannot join with \
-         certificates that lack the overlay's addresses. {next}"
-    ))
-}
-
 /// Returns the port on which a service's Alertmanager gossips now.
 pub(crate) fn gossip_port(service: &Service) -> Option<u16> {
     service.process()?.flags().gossip_port()
-}
-
-/// Explains why no Alertmanager of this machine is on the overlay, with the command or the line
-/// that fixes it.
-pub(crate) fn explain_not_on_overlay() -> Option<String> {
-    let here = possible_members();
-    if let Some(advice) = explain_wrapper(&here) {
-        return Some(advice);
-    }
-
-    let mut services = Service::all();
-    services.retain(|service| !service.is_container());
-    if services.iter().any(Service::should_run) {
-        services.retain(Service::should_run);
-    } else if let Some((process, container)) =
-        here.iter().find_map(|process| Some((process, process.container()?)))
-    {
-        // Alertmanager runs in a container, so give no advice about the inactive units. Starting
-        // one would run a second Alertmanager.
-        let (engine, id) = container;
-        let restart = format!("run `{engine} restart {id:.12}`, and read the container's log");
-        return process.launch_mode().map(|_| restart);
-    }
-
-    let explanations: Vec<_> = services.iter().map(explain_service).collect();
-    (!explanations.is_empty()).then(|| explanations.join("\n"))
-}
-
-/// Returns the fix if a wrapper has not passed the launcher's flags to one of these Alertmanagers.
-pub(crate) fn explain_wrapper(members: &[Process]) -> Option<String> {
-    let advice = members.iter().find_map(Process::wrapper_advice)?;
-    Some(format!("the launcher's flags have not reached Alertmanager, so {advice}"))
-}
-
-/// Explains why the Alertmanager of one service is not on the overlay.
-fn explain_service(service: &Service) -> String {
-    let name = service.name();
-    if record::is_attached(name) {
-        return if service.is_direct() && !service.is_generated() {
-            cannot_wrap_message(name)
-        } else if service.obeys_record() {
-            format!("{name} is attached: run `systemctl restart {name}`, and read its log")
-        } else {
-            wrapper_advice(service)
-        };
-    }
-
-    let command = format!("run `hushwire attach {}`", shell::line(&[name]));
-    let start = if service.should_run() { "" } else { ", then start it" };
-    match service.address_flag() {
-        Some((flag, line)) => format!(
-            "{}, line {}, sets {flag}, and Alertmanager refuses a repeated flag: {command}, which replaces it{start}",
-            line.file.display(),
-            line.number
-        ),
-        None => format!("{command}{start}"),
-    }
 }
