@@ -11,10 +11,8 @@ use std::net::SocketAddr;
 use super::observe::sockets::{Socket, Sockets};
 use crate::config::model::Config;
 use crate::config::strict::Strict;
-use crate::deployment::Deployment;
 use crate::overlay::{self, StrictRules, Users};
 use crate::sys::accounts;
-use crate::sys::systemd::is_booted;
 
 /// Derives the firewall rules of one network namespace from its sockets.
 #[derive(Debug, Default)]
@@ -203,29 +201,6 @@ pub(crate) fn is_address_gone(address: SocketAddr) -> bool {
     let ip = address.ip();
     !ip.is_unspecified()
         && overlay::addresses_of_others(|_, _| false).iter().all(|(own, _)| *own != ip)
-}
-
-/// Returns a warning if `strict` applies to all users of a machine, or to none.
-pub(crate) fn scope_warning(config: &Config, deployment: &Deployment) -> Option<String> {
-    match &in_own_namespace(config, deployment.is_sidecar()) {
-        Strict::Namespace if is_booted() => Some(
-            "strict = true blocks the gossip of every process on this machine outside the tunnel; name \
-             Alertmanager's user instead"
-                .to_owned(),
-        ),
-        Strict::Users(users)
-            if config.interface.has_alertmanager
-                && !is_interface_in_other_netns(config)
-                && users.iter().all(|user| accounts::uid(user).is_none()) =>
-        {
-            Some(format!(
-                "strict has no effect on this machine's users, since none is {}; unless that user is dynamic or \
-                 created later, name the user who runs Alertmanager",
-                users.join(" or ")
-            ))
-        }
-        _ => None,
-    }
 }
 
 /// Returns true if the interface is in another network namespace than hushwire.
