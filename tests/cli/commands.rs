@@ -883,7 +883,7 @@ fn check_reports_files_that_the_service_cannot_read() {
     mode(0o600).unwrap();
     let output = check();
     assert_code(&output, 2);
-    let error = format!("{config}: hushwire.service cannot read this file\n");
+    let error = format!("hushwire.service cannot read {config}: ");
     assert!(text(&output.stderr).starts_with(&error), "{}", text(&output.stderr));
     let fix = format!("`chmod a+r {config}`");
     let words =

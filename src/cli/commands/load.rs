@@ -13,7 +13,7 @@ use crate::deployment::Deployment;
 use crate::setup::unit::Unit;
 
 /// Parses a configuration, and reads its keys. Unlike `check`, this does not require that the
-/// service can read the files: hushwire may have been started by hand.
+/// service can read the keys: hushwire may have been started by hand.
 pub(super) fn parse(
     document: &Document,
     environment: &Environment,
@@ -59,7 +59,7 @@ fn key_sources(
     environment: &Environment,
     deployment: &Deployment,
 ) -> config::Environment {
-    // Skip the loader's check that the service can read the files. The loader runs that check only
+    // Skip the loader's check that the service can read the keys. The loader runs that check only
     // for a dynamic user, so clearing `is_dynamic` disables it.
     let without_access_check = |service| ServiceUser { is_dynamic: false, ..service };
     let service = service(configuration, deployment).map(without_access_check);

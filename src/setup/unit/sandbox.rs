@@ -5,8 +5,10 @@
 
 use std::path::{Path, PathBuf};
 
+use rustix::process::geteuid;
+
 use super::Unit;
-use crate::config::Netns;
+use crate::config::{self, Netns};
 use crate::sys::accounts;
 use crate::sys::impersonate::Ids;
 
@@ -21,6 +23,13 @@ pub(crate) struct Obstacle {
     pub(crate) is_certain: bool,
 }
 
+/// Whether a file may be made readable for all users.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Content {
+    Public,
+    Secret,
+}
+
 /// Returns the reasons why the service with this configuration file could not read its files.
 /// `key_files` are the paths as written in the configuration.
 pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obstacle> {
@@ -28,9 +37,9 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
     // Skip the key files that are credentials: systemd reads those itself, outside the sandbox.
     let credentials = unit.user().credentials;
     let keys = key_files.iter().filter(|file| credentials.iter().all(|(name, _)| name != *file));
-    let files = keys.map(|file| configuration.with_file_name(file));
-    let files =
-        [configuration.to_owned(), Netns::path_beside(configuration)].into_iter().chain(files);
+    let keys = keys.map(|file| (configuration.with_file_name(file), Content::Secret));
+    let public = [configuration.to_owned(), Netns::path_beside(configuration)];
+    let files = public.map(|file| (file, Content::Public)).into_iter().chain(keys);
     let missing = credentials.iter().map(|(_, source)| source);
     let missing =
         missing.filter(|source| source.is_absolute() && matches!(source.try_exists(), Ok(false)));
@@ -42,7 +51,7 @@ pub(crate) fn obstacles(configuration: &Path, key_files: &[PathBuf]) -> Vec<Obst
         ),
         is_certain: false,
     });
-    files.filter_map(|file| obstacle(&unit, &file)).chain(missing).collect()
+    files.filter_map(|(file, content)| obstacle(&unit, &file, content)).chain(missing).collect()
 }
 
 /// Returns why the service cannot reach a socket, even as root with the drop-in `container.conf`.
@@ -55,7 +64,7 @@ pub(crate) fn socket_obstacle(unit: &Unit, socket: &Path) -> Option<String> {
     why_hidden(unit, &paths).or_else(|| why_hidden_by_private_tmp(unit, &paths)).or_else(denied)
 }
 
-fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
+fn obstacle(unit: &Unit, file: &Path, content: Content) -> Option<Obstacle> {
     let paths = [std::path::absolute(file).ok()?, file.canonicalize().ok()?];
     let [named, real] = &paths;
     let link =
@@ -65,7 +74,10 @@ fn obstacle(unit: &Unit, file: &Path) -> Option<Obstacle> {
         is_certain,
     };
     let with_fix = |reason| format!("{reason}; move the file to /etc/hushwire");
-    match why_hidden(unit, &paths).map(with_fix).or_else(|| why_denied_by_mode(unit, &paths)) {
+    match why_hidden(unit, &paths)
+        .map(with_fix)
+        .or_else(|| why_denied_by_mode(unit, &paths, content))
+    {
         Some(reason) => Some(obstacle(reason, true)),
         None => {
             why_hidden_by_private_tmp(unit, &paths).map(|reason| obstacle(with_fix(reason), false))
@@ -121,9 +133,15 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 /// Returns the reason if the mode of a file, or of a directory above it, denies access to the
 /// service's user.
 ///
-/// Only root can test another user's access. If the test is not possible, access counts as allowed,
-/// because an obstacle would make `check` fail.
-fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
+/// Only root can test another user's access, so any other caller goes by the mode bits. If root's
+/// test is not possible, access counts as allowed, because an obstacle would make `check` fail.
+fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2], content: Content) -> Option<String> {
+    let needs_access_for_all = content == Content::Public && unit.user().is_dynamic;
+    let hint = needs_access_for_all.then(|| config::access_hint(&paths[0])).flatten();
+    if !geteuid().is_root() {
+        return hint;
+    }
+
     let default = if unit.user().is_dynamic { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
     let overrides_modes =
@@ -133,8 +151,9 @@ fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2]) -> Option<String> {
     }
     let ancestor = denied_ancestor(unit, user, paths)?;
     Some(format!(
-        "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; change its owner or mode",
-        ancestor.display()
+        "it runs as {user} without CAP_DAC_OVERRIDE, and the mode of {} denies that user; {}",
+        ancestor.display(),
+        hint.as_deref().unwrap_or("change its owner or mode")
     ))
 }
 
