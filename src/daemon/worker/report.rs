@@ -134,20 +134,10 @@ pub(in crate::daemon) fn bare(
 fn interface_from_device(device: &Snapshot, listen_port: u16) -> InterfaceStatus {
     let public_key = device.private_key.as_ref().map(|key| key.public_key().to_string());
     InterfaceStatus {
-        name: String::new(),
-        machine: None,
         public_key: public_key.unwrap_or_default(),
-        address: Vec::new(),
-        missing: Vec::new(),
         listen_port,
-        other_port: None,
-        mtu: 0,
-        filter: None,
-        refused: Refused::default(),
         gossip_port: device.gossip_port,
-        netns: None,
-        attached: false,
-        detail: String::new(),
+        ..InterfaceStatus::default()
     }
 }
 
@@ -161,24 +151,10 @@ fn assemble(
     let unix =
         |at| wall(at).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64 / 1000.0;
     Status {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        pid: std::process::id(),
-        worker_pid: std::process::id(),
-        time: unix(Clock::now()),
-        started: unix(clock.started),
-        interface,
-        configuration: None,
         rights: rights.clone(),
-        parent: None,
         peers: device.peers.iter().map(|peer| peer_status(peer, &unix)).collect(),
         drops: drops_by_reason(&device.drops),
-        warnings: Vec::new(),
-        fallbacks: Default::default(),
-        members: None,
-        settings_hash: None,
-        unresolved: Vec::new(),
-        strict: None,
-        awaited_members: Vec::new(),
+        ..Status::new(interface, unix(clock.started), unix(Clock::now()))
     }
 }
 
