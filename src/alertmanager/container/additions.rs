@@ -43,8 +43,9 @@ impl<'a> Additions<'a> {
     /// Returns `None` if the container has the launcher and its mounts. `launcher` is `exec`, its
     /// options and `--`.
     pub(crate) fn of(container: &'a AlertmanagerContainer, launcher: &'a [String]) -> Option<Self> {
-        let mut missing_directories = vec![LAUNCHER_DIRECTORY, STATE_DIRECTORY];
-        missing_directories.retain(|directory| !container.mounts_from_host(directory));
+        let mut missing_directories = Vec::new();
+        missing_directories.extend((!container.mounts_launcher).then_some(LAUNCHER_DIRECTORY));
+        missing_directories.extend((!container.mounts_state).then_some(STATE_DIRECTORY));
         if container.is_prepared() && missing_directories.is_empty() {
             return None;
         }
@@ -60,7 +61,7 @@ impl<'a> Additions<'a> {
         let volume =
             container.anonymous_volume(&storage).or(inherited).filter(|_| outlives_container);
 
-        let command = container.direct_command().filter(|_| !container.has_launcher());
+        let command = container.direct_command.clone().filter(|_| !container.has_launcher());
         let needs_restart_always = container.needs_restart_always();
         Some(Self {
             container,
@@ -77,8 +78,8 @@ impl<'a> Additions<'a> {
     /// `old_port` is the gossip port, and is `Some` if the member stops gossiping outside the
     /// overlay. The instructions then say to stop publishing that port, and to delete the TLS flag.
     pub(crate) fn render(mut self, machine: &str, old_port: Option<u16>) -> String {
-        let drops_tls =
-            old_port.is_some() && self.container.flags().is_some_and(|flags| flags.has_tls());
+        let drops_tls = old_port.is_some()
+            && self.container.flags.as_ref().is_some_and(|flags| flags.has_tls());
         if drops_tls && let Some(command) = &mut self.command {
             remove_flag(command, TLS_CONFIG);
         }
@@ -242,10 +243,7 @@ mod tests {
             "Mounts": [{"Type": "volume", "Name": "1e5", "Destination": "/alertmanager"}],
         });
         change(&mut report);
-        let container = AlertmanagerContainer {
-            details: serde_json::from_value(report).unwrap(),
-            process: None,
-        };
+        let container = AlertmanagerContainer::of(serde_json::from_value(report).unwrap(), None);
         let launcher = ["exec", "--wait=30", "--"].map(String::from);
         Some(Additions::of(&container, &launcher)?.render("machine1", old_port))
     }

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use crate::alertmanager::container::AlertmanagerContainer;
 use crate::container::engine::Details;
 
 /// The default value stands for a machine without containers.
@@ -38,7 +39,13 @@ pub(crate) struct UnusableSocket {
 /// The Alertmanager containers, and the container that hushwire is configured to follow.
 #[derive(Default)]
 pub(crate) struct Setup {
-    pub(crate) all: Vec<Container>,
+    /// A container that is meant to be running, and starts through the launcher with this overlay's
+    /// configuration.
+    pub(crate) prepared: Option<AlertmanagerContainer>,
+    /// True if that container gets the interface.
+    pub(crate) is_member: bool,
+    /// True if any Alertmanager container gets the interface.
+    pub(crate) any_gets_interface: bool,
     /// True if the interface or the member's gossip port is missing.
     pub(crate) is_member_missing: bool,
     /// The configured container, which need not run Alertmanager.
@@ -51,41 +58,9 @@ pub(crate) struct Setup {
     pub(crate) example_configuration: Option<PathBuf>,
 }
 
-/// An Alertmanager container.
-#[derive(Default)]
-pub(crate) struct Container {
-    pub(crate) details: Details,
-    /// True if the container is meant to be running, and starts through the launcher with this
-    /// overlay's configuration.
-    pub(crate) is_set_up_for_overlay: bool,
-    pub(crate) gets_interface: bool,
-    /// The path of the launcher in its command.
-    pub(crate) launcher: Option<PathBuf>,
-    /// True if that launcher has `--wait`.
-    pub(crate) has_wait_option: bool,
-    pub(crate) mounts_launcher: bool,
-    /// True if the launcher can read the overlay addresses inside the container, from the state
-    /// directory or the configuration file.
-    pub(crate) finds_addresses: bool,
-    /// True if the launcher has started its Alertmanager on the overlay.
-    pub(crate) is_on_overlay: bool,
-    /// Its storage directory, if the directory is lost when the container is removed.
-    pub(crate) ephemeral_storage: Option<PathBuf>,
-    /// The name of the anonymous volume that holds its storage.
-    pub(crate) anonymous_volume: Option<String>,
-    /// True if its stop timeout may expire before Alertmanager has saved its state.
-    pub(crate) stops_too_fast: bool,
-}
-
 impl Containers {
     /// Returns the container that has the launcher, and gets the interface.
-    pub(crate) fn member(&self) -> Option<&Container> {
-        self.setup.as_ref()?.all.iter().find(|container| container.is_member())
-    }
-}
-
-impl Container {
-    pub(crate) fn is_member(&self) -> bool {
-        self.is_set_up_for_overlay && self.gets_interface
+    pub(crate) fn member(&self) -> Option<&AlertmanagerContainer> {
+        self.setup.as_ref().filter(|setup| setup.is_member)?.prepared.as_ref()
     }
 }

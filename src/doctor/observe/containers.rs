@@ -5,10 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::alertmanager::container::{
-    self, AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY,
-};
-use crate::alertmanager::launch_mode::LaunchMode;
+use crate::alertmanager::container::{self, AlertmanagerContainer, LAUNCHER};
 use crate::alertmanager::observe::discover::Process;
 use crate::config::model::Config;
 use crate::config::{self, Netns};
@@ -16,9 +13,7 @@ use crate::container::engine::{Absent, Details, Docker};
 use crate::daemon::parent::netns_capabilities;
 use crate::deployment::Deployment;
 use crate::doctor::facts::Facts;
-use crate::doctor::facts::containers::{
-    Container, Containers, MissingDropIn, Setup, UnusableSocket,
-};
+use crate::doctor::facts::containers::{Containers, MissingDropIn, Setup, UnusableSocket};
 use crate::health::warning::{Kind, Warning};
 use crate::setup::unit::{Unit, sandbox};
 use crate::text::flag;
@@ -91,14 +86,14 @@ fn query_docker(
     let all = container::find_all(&docker)?;
 
     if found.missing_drop_in.is_none() && config.interface.has_alertmanager {
-        found.setup = setup(config, &all, &docker, is_member_missing);
+        found.setup = setup(config, all, &docker, is_member_missing);
     }
     Ok(())
 }
 
 fn setup(
     config: &Config,
-    all: &[AlertmanagerContainer],
+    all: Vec<AlertmanagerContainer>,
     docker: &Docker<'_>,
     is_member_missing: bool,
 ) -> Option<Setup> {
@@ -109,53 +104,32 @@ fn setup(
         None => None,
     };
 
-    let described: Vec<_> = all
-        .iter()
-        .map(|container| describe(container, config, configured_container.as_ref()))
-        .collect();
-    let member = all.iter().zip(&described).find(|(_, container)| container.is_member());
-    let working_member = member.filter(|_| !is_member_missing);
+    let gets_interface = |container: &AlertmanagerContainer| match &configured_container {
+        Some(target) => target.id == container.details.id || shares_netns(container, target),
+        None => config.interface.netns.is_none() && container.details.is_on_host_network(),
+    };
+    let running_summary = container::describe_running(&all);
+    let any_gets_interface = all.iter().any(gets_interface);
+    let prepared = all.into_iter().filter(|container| is_set_up_for_overlay(container, config));
+    let prepared = prepared.min_by_key(|container| !gets_interface(container));
+    let is_member = prepared.as_ref().is_some_and(gets_interface);
+
+    let working_member = prepared.as_ref().filter(|_| is_member && !is_member_missing);
     Some(Setup {
         example_configuration: working_member
-            .and_then(|(member, _)| example_configuration(member, docker)),
-        all: described,
+            .and_then(|member| example_configuration(member, docker)),
+        prepared,
+        is_member,
+        any_gets_interface,
         is_member_missing,
         configured_container,
-        running_summary: container::describe_running(all),
+        running_summary,
         lacks_launcher: !Path::new(LAUNCHER).exists(),
     })
 }
 
-fn describe(
-    container: &AlertmanagerContainer,
-    config: &Config,
-    configured_container: Option<&Details>,
-) -> Container {
-    let details = &container.details;
-    let volume = container.storage().and_then(|storage| container.anonymous_volume(&storage));
-    Container {
-        details: details.clone(),
-        is_set_up_for_overlay: is_set_up_for_overlay(container, config),
-        gets_interface: match configured_container {
-            Some(target) => target.id == details.id || shares_netns(container, target),
-            None => config.interface.netns.is_none() && details.is_on_host_network(),
-        },
-        launcher: container.launcher().map(|(path, _)| path),
-        has_wait_option: container.has_launcher_option("--wait"),
-        mounts_launcher: container.mounts_from_host(LAUNCHER_DIRECTORY),
-        finds_addresses: container.mounts_from_host(STATE_DIRECTORY)
-            || container.has_launcher_option("--state-directory")
-            || details.mount_of(&config.path).is_some(),
-        is_on_overlay: container.process.and_then(|process| process.launch_mode())
-            == Some(LaunchMode::Overlay),
-        ephemeral_storage: container.ephemeral_storage(),
-        anonymous_volume: volume.map(|volume| volume.name.clone()),
-        stops_too_fast: container.stops_too_fast(),
-    }
-}
-
 fn is_set_up_for_overlay(container: &AlertmanagerContainer, config: &Config) -> bool {
-    let (_, options) = container.launcher().unwrap_or_default();
+    let (_, options) = container.launcher.clone().unwrap_or_default();
     let config_option = flag::value(&options, "--config");
     container.details.should_run()
         && container.is_prepared()
@@ -175,7 +149,7 @@ fn example_configuration(member: &AlertmanagerContainer, docker: &Docker<'_>) ->
     let is_stock = ["prom/alertmanager", "prometheus/alertmanager"]
         .iter()
         .any(|name| member.image_name().ends_with(name));
-    let file = details.resolve(&member.flags()?.value("--config.file")?);
+    let file = details.resolve(&member.flags.as_ref()?.value("--config.file")?);
     // Docker does not list the configs of a Swarm task among its mounts.
     let is_from_image = is_stock && !details.is_swarm_task() && details.mount_of(&file).is_none();
     (is_from_image && docker.has_changed(details, &file) == Ok(false)).then_some(file)

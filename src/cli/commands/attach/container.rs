@@ -560,7 +560,7 @@ fn deploy_order(
     container: &AlertmanagerContainer,
 ) -> String {
     let is_gossip_port_closed =
-        container.flags().is_some_and(|flags| flags.gossip_port().is_none());
+        container.flags.as_ref().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
         "For a new cluster: Once all machines are attached, deploy on one at a time, as in \
          \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"

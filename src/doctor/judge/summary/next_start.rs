@@ -327,11 +327,8 @@ mod tests {
                 |scene| scene.listening().files.is_storage_hung = true,
                 "its storage does not respond",
             ),
-            (
-                |scene| scene.container().ephemeral_storage = Some("a".into()),
-                "not in a persistent volume",
-            ),
-            (|scene| scene.container().stops_too_fast = true, "a short stop timeout"),
+            (|scene| scene.store_in(serde_json::json!([])), "not in a persistent volume"),
+            (|scene| scene.container().details.config.stop_timeout = None, "a short stop timeout"),
             (
                 |scene| scene.supervisor().cannot_signal = true,
                 "a stop cannot save its silences; unknown: its storage",
