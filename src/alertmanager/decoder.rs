@@ -6,7 +6,7 @@
 //! binary. That process can only read the socket and write its output, which consists of:
 //!
 //! 1. [`READY`], once it is in its sandbox
-//! 2. any number of [`RECORD`], each followed by a [`Record`]
+//! 2. any number of [`ITEM`], each followed by a [`Item`]
 //! 3. [`RESULT`], followed by JSON
 //!
 //! A compromised decoder can print anything. So its output has a size limit and a timeout, and is
@@ -32,7 +32,7 @@ use crate::sys::sandbox;
 use crate::sys::timed_stream::TimedStream;
 
 const READY: u8 = 0;
-const RECORD: u8 = 1;
+const ITEM: u8 = 1;
 const RESULT: u8 = 2;
 
 /// How long the decoder may take to start. That normally takes milliseconds, but far longer on a
@@ -51,8 +51,8 @@ static FAILURE_REPORTER: OnceLock<fn(String)> = OnceLock::new();
 
 /// A part of a response that is streamed to the caller, so that memory use does not depend on the
 /// response's size.
-pub(super) type Record = [u64; 4];
-pub(super) type Visit<'a> = &'a mut dyn FnMut(Record);
+pub(super) type Item = [u64; 4];
+pub(super) type Visit<'a> = &'a mut dyn FnMut(Item);
 
 /// A kind of response, and the function that decodes it.
 pub(crate) struct Format<T> {
@@ -79,7 +79,7 @@ pub(crate) fn enable(report: fn(String)) {
 }
 
 impl<T: Serialize + DeserializeOwned> Format<T> {
-    /// Decodes the response that arrives on a stream, and passes its records to `visit`.
+    /// Decodes the response that arrives on a stream, and passes its items to `visit`.
     ///
     /// # Errors
     /// `TimedOut` after the stream's deadline, `InvalidData` if the response is malformed, or
@@ -130,11 +130,11 @@ impl<T: Serialize + DeserializeOwned> Format<T> {
         out.write_all(&[READY])?;
         out.flush()?;
 
-        let result = (self.decode)(input, &mut |record| {
+        let result = (self.decode)(input, &mut |item| {
             // Ignore write errors here: writing the result below will fail too, and report the
             // error.
-            let _ = out.write_all(&[RECORD]);
-            let _ = out.write_all(record.map(u64::to_ne_bytes).as_flattened());
+            let _ = out.write_all(&[ITEM]);
+            let _ = out.write_all(item.map(u64::to_ne_bytes).as_flattened());
         });
 
         out.write_all(&[RESULT])?;
@@ -187,21 +187,21 @@ fn start(
     Ok((process, output))
 }
 
-/// Reads the records and the result of a decoder.
+/// Reads the items and the result of a decoder.
 fn receive<T: DeserializeOwned>(
     mut output: impl Read,
     visit: Visit<'_>,
 ) -> io::Result<Result<T, DecodeError>> {
     let mut tag = [0];
-    let mut record = [[0; 8]; 4];
+    let mut item = [[0; 8]; 4];
     loop {
         output.read_exact(&mut tag)?;
         match tag {
-            [RECORD] => output.read_exact(record.as_flattened_mut())?,
+            [ITEM] => output.read_exact(item.as_flattened_mut())?,
             [RESULT] => break,
             _ => return Err(ErrorKind::InvalidData.into()),
         }
-        visit(record.map(u64::from_ne_bytes));
+        visit(item.map(u64::from_ne_bytes));
     }
 
     let mut json = Vec::new();
@@ -228,7 +228,7 @@ impl From<DecodeError> for io::Error {
 mod tests {
     use super::*;
 
-    /// A test format that yields a record for each digit, and rejects other bytes.
+    /// A test format that yields an item for each digit, and rejects other bytes.
     const DIGITS: Format<usize> = Format {
         name: "digits",
         decode: |input, visit| {
@@ -251,10 +251,10 @@ mod tests {
 
     #[test]
     fn records_and_the_result_or_error_reach_the_command() {
-        let mut records = Vec::new();
-        let result = receive(&output(b"47")[..], &mut |record| records.push(record));
+        let mut items = Vec::new();
+        let result = receive(&output(b"47")[..], &mut |item| items.push(item));
         assert_eq!(result.unwrap().ok(), Some(2));
-        assert_eq!(records, [[4, 0, 1, u64::MAX], [7, 0, 1, u64::MAX]]);
+        assert_eq!(items, [[4, 0, 1, u64::MAX], [7, 0, 1, u64::MAX]]);
         let rejection = receive::<usize>(&output(b"4x")[..], &mut |_| {}).unwrap().unwrap_err();
         let error = io::Error::from(rejection);
         assert_eq!((error.kind(), &*error.to_string()), (ErrorKind::InvalidData, "no digit"));

@@ -141,7 +141,7 @@ pub(crate) enum Socket {
     Control,
     Metrics,
     /// The file of the outage log.
-    Record,
+    OutageLog,
     /// The timer that expires when the worker hangs.
     Watchdog,
 }

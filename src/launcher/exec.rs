@@ -18,8 +18,8 @@ use rustix::process::Signal;
 use super::handover::plan::Plan;
 use super::log::{log, warn};
 use super::migration_guard::{self, Refusal};
+use super::parent::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::relay::Manager;
-use super::supervisor::{self, OTHER_SIGNALS, STOP_SIGNALS};
 use super::wrapper::{Invocation, Wrapper};
 use super::{container_hints, leave_opt_out, timers};
 use crate::alertmanager::flags::{self, Migration};
@@ -163,7 +163,7 @@ impl Launcher {
         if !stays_as_parent {
             return Err(command.exec());
         }
-        supervisor::run(&mut command, None, None, &self.manager, signals, || self.has_overlay())
+        parent::run(&mut command, None, None, &self.manager, signals, || self.has_overlay())
     }
 
     /// Starts Alertmanager on the overlay, at a step of a migration, or alone.
@@ -200,7 +200,7 @@ impl Launcher {
             return Err(command.exec());
         }
         let is_ready = || self.is_overlay_ready();
-        supervisor::run(&mut command, membership, handover, &self.manager, signals, is_ready)
+        parent::run(&mut command, membership, handover, &self.manager, signals, is_ready)
     }
 
     /// Returns `None` outside a StatefulSet, and in a migration, which keeps the pods in one

@@ -137,7 +137,7 @@ pub(crate) fn is_applied(service: &Service, mode: Option<Mode<'_>>) -> bool {
 /// Returns the mode in which a service starts with its own cluster flags; `None` if deleting the
 /// service's record achieves that.
 pub(crate) fn own_flags_mode(service: &Service) -> Option<Mode<'static>> {
-    let is_wrapped = service.obeys_record() && !service.is_direct();
+    let is_wrapped = service.obeys_record() && !service.probe_is_direct();
     // For a wrapped service, deleting the record does not restore the service's own flags.
     is_wrapped.then_some(Mode::Unchanged)
 }
@@ -234,7 +234,7 @@ fn load_record(service: &Service, mode: Option<Mode<'_>>) -> io::Result<Service>
     let name = service.name();
     systemctl(&["daemon-reload"])?;
     let wrapped = Service::load(name)?;
-    if mode.is_some() && service.is_direct() && !wrapped.is_generated() {
+    if mode.is_some() && service.probe_is_direct() && !wrapped.is_generated() {
         return Err(io::Error::other(cannot_wrap_message(name)));
     }
 

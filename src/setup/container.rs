@@ -25,7 +25,7 @@ use crate::tunnel::PublicKey;
 
 const DROP_IN: &str = include_str!("../../config/systemd/hushwire.service.d/container.conf");
 /// The suffix of the file in which `attach` records its steps, so that `detach` can undo them.
-const RECORD: &str = ".attach";
+const STEPS_FILE: &str = ".attach";
 /// The suffix of the file that names the interface's previous container, until the firewall table
 /// there is removed. The file outlasts a command only if that command is killed, and lets the next
 /// command finish the cleanup.
@@ -125,7 +125,7 @@ impl Host {
     pub(crate) fn detach(&self, netns: &Netns, may_restart: bool) -> io::Result<Detached> {
         let pending_cleanup = self.leaving();
         let detached = self.in_transaction(|transaction| {
-            let path = transaction.state_file(RECORD);
+            let path = transaction.state_file(STEPS_FILE);
             let steps = Steps::read(&path);
             if may_restart {
                 record_leaving(transaction, self.own_netns().as_ref())?;
@@ -375,7 +375,7 @@ fn interface_problem(status: &Status, netns: Option<&Netns>) -> Option<String> {
 /// Records whether this `attach` will enable the service, start it, or install the firewall table,
 /// so that `detach` can undo those steps.
 fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io::Result<()> {
-    let path = transaction.state_file(RECORD);
+    let path = transaction.state_file(STEPS_FILE);
     let was_stopped = will_start && !transaction.was_started();
     let mut steps = Steps::read(&path);
     steps.enabled |= !transaction.was_enabled();
@@ -389,7 +389,7 @@ fn record_undo_steps(transaction: &mut Transaction<'_>, will_start: bool) -> io:
     Ok(())
 }
 
-/// What `attach` has done to the service. [`RECORD`] has a line for each step.
+/// What `attach` has done to the service. [`STEPS_FILE`] has a line for each step.
 #[derive(Debug, PartialEq, Eq)]
 struct Steps {
     enabled: bool,
@@ -434,9 +434,9 @@ mod tests {
 
     #[test]
     fn stored_steps_are_read_and_written_alike() {
-        let steps = Steps::read(&stored(RECORD));
+        let steps = Steps::read(&stored(STEPS_FILE));
         assert_eq!(steps, Steps { enabled: true, started: true, installed_firewall: true });
-        assert_eq!(steps.render(), fs::read_to_string(stored(RECORD)).unwrap());
+        assert_eq!(steps.render(), fs::read_to_string(stored(STEPS_FILE)).unwrap());
     }
 
     #[test]

@@ -34,8 +34,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Examines this machine, and changes nothing.
-    pub(crate) fn new() -> Self {
+    /// Examines this machine, and changes nothing. It starts a trial copy of each Alertmanager that
+    /// would have to restart.
+    pub(crate) fn rehearse() -> Self {
         let mut plan = Self::default();
         let addresses = overlay_addresses();
         let services = Service::all();

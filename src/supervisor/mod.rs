@@ -28,8 +28,8 @@ use rustix::process::{
 use crate::alertmanager::observe::discover::Process;
 use crate::deployment::Deployment;
 use crate::launcher::log::warn;
+use crate::launcher::parent::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::launcher::relay::{Manager, Relay};
-use crate::launcher::supervisor::{OTHER_SIGNALS, STOP_SIGNALS};
 use crate::sys::signals::{self, Blocked};
 use crate::sys::spawn;
 use tunnel::Tunnel;

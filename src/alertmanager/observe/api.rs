@@ -125,11 +125,11 @@ struct Cluster {
     /// The name of this member.
     name: String,
     status: String,
-    peers: Vec<Member>,
+    peers: Vec<ListedPeer>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Member {
+struct ListedPeer {
     name: String,
     address: String,
 }
@@ -158,7 +158,7 @@ impl Api {
     /// Returns the members of Alertmanager's cluster, including itself.
     pub(crate) fn members(&self) -> Alive {
         let member =
-            |peer: &Member| Some((peer.address.parse().ok()?, peer.name.clone().into_bytes()));
+            |peer: &ListedPeer| Some((peer.address.parse().ok()?, peer.name.clone().into_bytes()));
         self.cluster.peers.iter().filter_map(member).collect()
     }
 

@@ -42,7 +42,7 @@ pub(crate) fn explain_wrapper(members: &[Process]) -> Option<String> {
 fn explain_service(service: &Service) -> String {
     let name = service.name();
     if record::is_attached(name) {
-        return if service.is_direct() && !service.is_generated() {
+        return if service.probe_is_direct() && !service.is_generated() {
             cannot_wrap_message(name)
         } else if service.obeys_record() {
             format!("{name} is attached: run `systemctl restart {name}`, and read its log")

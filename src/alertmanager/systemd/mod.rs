@@ -77,7 +77,7 @@ impl Service {
         for name in candidate_units() {
             // A masked unit or a template cannot be loaded, and does not start either.
             let Ok(service) = Self::load(&name) else { continue };
-            if service.is_direct()
+            if service.probe_is_direct()
                 || service.wrapper_line().is_some()
                 || record::read(service.name()).is_some()
             {
@@ -121,8 +121,8 @@ impl Service {
     }
 
     /// Returns true if Alertmanager's binary is a word of `ExecStart`, perhaps behind a prefix such
-    /// as `nice`.
-    pub(crate) fn is_direct(&self) -> bool {
+    /// as `nice`. This runs the launch script, which decides that at each start too.
+    pub(crate) fn probe_is_direct(&self) -> bool {
         self.binary().is_some()
     }
 
@@ -188,7 +188,7 @@ impl Service {
     /// scripts that we do not scan.
     pub(crate) fn may_run_alertmanager(&self) -> bool {
         let mentions = |text: &str| text.to_lowercase().contains("alertmanager");
-        self.is_direct()
+        self.probe_is_direct()
             || mentions(self.name())
             || self.process().is_some()
             || self.lines().iter().any(|line| mentions(&line.text))
@@ -197,7 +197,7 @@ impl Service {
     /// Returns true if a record can control the service's flags: `ExecStart` runs Alertmanager
     /// directly, or its wrapper calls the launch script.
     pub(crate) fn obeys_record(&self) -> bool {
-        !self.is_container() && (self.is_direct() || self.calls_launch_script())
+        !self.is_container() && (self.probe_is_direct() || self.calls_launch_script())
     }
 
     fn calls_launch_script(&self) -> bool {
@@ -206,7 +206,7 @@ impl Service {
         let was_started_by_launcher =
             || self.process().is_some_and(|process| process.launch_mode().is_some());
         self.lines().iter().any(|line| line.text.contains(LAUNCH))
-            || !self.is_direct() && self.wrapper_line().is_none() && was_started_by_launcher()
+            || !self.probe_is_direct() && self.wrapper_line().is_none() && was_started_by_launcher()
     }
 
     /// Returns true if the generator's drop-in is in effect.

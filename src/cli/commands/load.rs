@@ -60,8 +60,8 @@ fn key_sources(
     deployment: &Deployment,
 ) -> config::Environment {
     // Skip the loader's check that the service can read the keys. The loader runs that check only
-    // for a dynamic user, so clearing `is_dynamic` disables it.
-    let without_access_check = |service| ServiceUser { is_dynamic: false, ..service };
+    // for an unprivileged user, so clearing `is_unprivileged` disables it.
+    let without_access_check = |service| ServiceUser { is_unprivileged: false, ..service };
     let service = service(configuration, deployment).map(without_access_check);
     config::Environment { service, ..environment.config.clone() }
 }

@@ -67,25 +67,25 @@ fn describe(outage: &ReportedOutage, time: impl Fn(u64) -> String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::outages::record::{KILLED, MachineRecord, Outage, Record};
+    use crate::health::outages::history::{History, KILLED, MachineHistory, Outage};
     use crate::tunnel::{KEY_LEN, PublicKey};
 
     const WINDOW: Window = Window { from: 3600, to: 4260, at: 3900, is_current: false };
 
-    /// Returns the text and the verdict for machines with these records.
-    fn printed(records: Vec<Option<Record>>) -> (String, String) {
-        let log = |(number, record)| MachineRecord {
+    /// Returns the text and the verdict for machines with these histories.
+    fn printed(histories: Vec<Option<History>>) -> (String, String) {
+        let log = |(number, history)| MachineHistory {
             name: Some(format!("machine{number}")),
             public_key: PublicKey::from_bytes([number; KEY_LEN]),
-            record,
+            history,
         };
-        let logs: Vec<_> = (1..).zip(records).map(log).collect();
+        let logs: Vec<_> = (1..).zip(histories).map(log).collect();
         let report = OutageReport::join(&logs, 0..5000, WINDOW);
         (render(&report, WINDOW, &TimeZone::UTC), verdict(&report, WINDOW, &TimeZone::UTC))
     }
 
-    fn since(since: u64) -> Option<Record> {
-        Some(Record { since, ..Record::default() })
+    fn since(since: u64) -> Option<History> {
+        Some(History { since, ..History::default() })
     }
 
     #[test]
@@ -104,7 +104,7 @@ no outage between 01:02:00 and 01:11:00
     fn unwitnessed_crash_and_missing_log_are_marked() {
         let reason = KILLED.to_owned();
         let crash = Outage { peer: None, name: None, from: 3700, to: Some(3800), times: 1, reason };
-        let record = Record { outages: vec![crash], ..Record::default() };
+        let history = History { outages: vec![crash], ..History::default() };
         let expected = "\
 window: 1970-01-01 01:00:00 to 01:11:00 UTC
 outage of machine1 from 01:01:40 or later (last heartbeat) to 01:03:20:
@@ -112,6 +112,6 @@ outage of machine1 from 01:01:40 or later (last heartbeat) to 01:03:20:
 machine2 did not answer: its outage log is missing from this report
 ";
         let verdict = "1 outage in this window";
-        assert_eq!(printed(vec![Some(record), None]), (expected.to_owned(), verdict.to_owned()));
+        assert_eq!(printed(vec![Some(history), None]), (expected.to_owned(), verdict.to_owned()));
     }
 }

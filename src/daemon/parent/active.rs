@@ -200,7 +200,7 @@ impl Active {
         let paths = Paths::open(self.config().interface.fwmark);
         let paths = paths.fds().map(|path| (Socket::Path, path));
         let tun = self.overlay.reconciler().tun().map(|tun| (Socket::Tun, tun.as_fd()));
-        let outage_log = outage_log.map(|file| (Socket::Record, file));
+        let outage_log = outage_log.map(|file| (Socket::OutageLog, file));
         let all = tun.into_iter().chain(paths).chain(outage_log).chain(self.sockets().all());
         let all = all.chain([(Socket::Watchdog, worker.start_watchdog())]);
         let (sockets, fds): (Vec<_>, Vec<_>) = all.unzip();

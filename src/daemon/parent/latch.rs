@@ -15,7 +15,7 @@ use crate::overlay::{Reconciler, StrictRules};
 
 /// The member that listens on this machine's overlay address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Member {
+struct OverlayListener {
     latch: Latch,
     /// The cookie of its listener, which changes at each start.
     cookie: u64,
@@ -24,7 +24,7 @@ struct Member {
 /// The result of one poll in the namespace of the interface.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Observation {
-    member: Option<Member>,
+    member: Option<OverlayListener>,
     /// The packets that `strict` has blocked or would block, or that the member has sent outside
     /// the overlay; `None` if the firewall cannot be read.
     sent_outside: Option<u64>,
@@ -33,7 +33,7 @@ pub(super) struct Observation {
 
 #[derive(Default)]
 pub(super) struct LatchWatch {
-    member: Option<Member>,
+    member: Option<OverlayListener>,
     sent_outside: Option<u64>,
     /// When `sent_outside` last grew.
     last_outside: Option<Instant>,
@@ -58,7 +58,7 @@ impl Observation {
         let others = outside_overlays(sockets, config);
 
         Self {
-            member: Some(Member { latch, cookie: listener.cookie }),
+            member: Some(OverlayListener { latch, cookie: listener.cookie }),
             sent_outside: reconciler.sent_outside().ok(),
             has_second_cluster: others.iter().any(|socket| socket.uid == latch.uid),
         }
@@ -127,7 +127,7 @@ mod tests {
 
     const LATCH: Latch = Latch { uid: 7, in_other_netns: false };
     const HEALTHY: Observation = Observation {
-        member: Some(Member { latch: LATCH, cookie: 1 }),
+        member: Some(OverlayListener { latch: LATCH, cookie: 1 }),
         sent_outside: Some(0),
         has_second_cluster: false,
     };
@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn latch_closes_a_minute_after_the_last_thing_that_spoke_against_it() {
         assert_eq!(closes_at(|_| HEALTHY), Some(60));
-        let restarted = Some(Member { latch: LATCH, cookie: 2 });
+        let restarted = Some(OverlayListener { latch: LATCH, cookie: 2 });
         for (later, expected) in [
             (Observation { sent_outside: Some(1), ..HEALTHY }, Some(110)),
             (Observation { member: restarted, ..HEALTHY }, Some(110)),
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn latch_opens_for_another_user_or_a_second_cluster_but_not_for_a_member_outside() {
         let opens = |seen| LatchWatch::default().update(seen, Some(LATCH), Instant::now());
-        let other_user = Some(Member { latch: Latch { uid: 8, ..LATCH }, cookie: 2 });
+        let other_user = Some(OverlayListener { latch: Latch { uid: 8, ..LATCH }, cookie: 2 });
         assert!(opens(Observation { member: other_user, ..HEALTHY }));
         assert!(opens(Observation { has_second_cluster: true, ..HEALTHY }));
         assert!(!opens(Observation { member: None, ..HEALTHY }));

@@ -175,7 +175,7 @@ impl Worker {
         let paths = [sockets.take(Socket::Path), sockets.take(Socket::Path)];
         let paths = Paths::from_sockets(paths.into_iter().flatten().collect());
         let Some(watchdog) = sockets.take(Socket::Watchdog) else { return Ok(None) };
-        let outage_log = match sockets.take(Socket::Record) {
+        let outage_log = match sockets.take(Socket::OutageLog) {
             Some(file) => {
                 Some(OutageLog::start(file.into(), unix_time() as u64).map_err(start_error)?)
             }

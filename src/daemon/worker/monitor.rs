@@ -21,8 +21,8 @@ use crate::daemon::packets::{Ended, Handle, egress_probe};
 use crate::deployment::Deployment;
 use crate::health::cause::Cause;
 use crate::health::cluster::{Cluster, GossipPort, Machine, PeerReport, Report};
+use crate::health::outages::history::{History, MachineHistory, read_record, write_record};
 use crate::health::outages::log::{Fault, OutageLog, Sample};
-use crate::health::outages::record::{MachineRecord, Record, read_record, write_record};
 use crate::health::strict::StrictState;
 use crate::health::warning::{Outside, migration_advice};
 use crate::health::wire::{self, FullReport, Request};
@@ -397,23 +397,23 @@ impl Monitor {
         config: &Config,
         from: u64,
         to: u64,
-    ) -> Result<impl Future<Output = Result<Vec<MachineRecord>, Ended>> + use<>, Ended> {
-        let own = self.own_key(config).await?.map(|public_key| MachineRecord {
+    ) -> Result<impl Future<Output = Result<Vec<MachineHistory>, Ended>> + use<>, Ended> {
+        let own = self.own_key(config).await?.map(|public_key| MachineHistory {
             name: config.interface.machine.clone(),
             public_key,
-            record: self.outages(config, from, to),
+            history: self.outages(config, from, to),
         });
-        let peers = config.peers.iter().map(|peer| MachineRecord {
+        let peers = config.peers.iter().map(|peer| MachineHistory {
             name: peer.name.clone(),
             public_key: peer.public_key,
-            record: None,
+            history: None,
         });
         let mut machines: Vec<_> = own.into_iter().chain(peers).collect();
 
         // When decoding responses, also recognize the keys in our own outage log. They can belong
         // to machines that have since been removed from the configuration.
-        let records = machines.iter().flat_map(|machine| &machine.record);
-        let logged = records.flat_map(|record| &record.outages);
+        let histories = machines.iter().flat_map(|machine| &machine.history);
+        let logged = histories.flat_map(|history| &history.outages);
         let keys = machines.iter().map(|machine| machine.public_key);
         let keys: Vec<_> = keys.chain(logged.filter_map(|outage| outage.peer)).collect();
 
@@ -423,11 +423,11 @@ impl Monitor {
             request: Request::Outages(from_ago, to_ago),
             max_len: MAX_OUTAGES_LEN,
             decode: Box::new(move |response| {
-                let (requested, record) = read_record(response, &keys, unix_time() as u64)?;
-                (requested == (from_ago, to_ago)).then_some(record)
+                let (requested, history) = read_record(response, &keys, unix_time() as u64)?;
+                (requested == (from_ago, to_ago)).then_some(history)
             }),
-            can_relay_to: |record: &Record, key| {
-                !record
+            can_relay_to: |history: &History, key| {
+                !history
                     .outages
                     .iter()
                     .any(|outage| outage.peer == Some(*key) && outage.to.is_none())
@@ -439,7 +439,7 @@ impl Monitor {
             let mut responses = queries.run(query).await?;
             for machine in &mut machines {
                 if let Some(response) = responses.remove(&machine.public_key) {
-                    machine.record = Some(response.value);
+                    machine.history = Some(response.value);
                 }
             }
             Ok(machines)
@@ -471,25 +471,25 @@ impl Monitor {
             }
             Request::Outages(from, to) => {
                 let now = unix_time() as u64;
-                let record =
+                let history =
                     self.outages(config, now.saturating_sub(from), now.saturating_sub(to))?;
-                write_record(&record, (from, to), now, max_len)
+                write_record(&history, (from, to), now, max_len)
             }
         }
     }
 
     /// Returns this machine's outages between two Unix times, each with the current key of its
     /// peer.
-    fn outages(&self, config: &Config, from: u64, to: u64) -> Option<Record> {
-        let mut record = self.outage_log.as_ref()?.between(from, to)?;
+    fn outages(&self, config: &Config, from: u64, to: u64) -> Option<History> {
+        let mut history = self.outage_log.as_ref()?.between(from, to)?;
         // Look up each peer's current key by its name, because other machines no longer know a key
         // that has been rotated.
-        for outage in record.outages.iter_mut().filter(|outage| outage.name.is_some()) {
+        for outage in history.outages.iter_mut().filter(|outage| outage.name.is_some()) {
             if let Some(peer) = config.peers.iter().find(|peer| peer.name == outage.name) {
                 outage.peer = Some(peer.public_key);
             }
         }
-        Some(record)
+        Some(history)
     }
 
     /// Returns the key by which other machines know this one. During a key rotation, that is the

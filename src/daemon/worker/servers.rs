@@ -73,7 +73,7 @@ impl Servers {
             | Socket::Udp6
             | Socket::Tcp
             | Socket::Path
-            | Socket::Record
+            | Socket::OutageLog
             | Socket::Watchdog => {}
         }
         Ok(())

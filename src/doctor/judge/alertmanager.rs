@@ -6,7 +6,7 @@ use super::{containers, files, launcher, members, paging, strays, timers};
 use crate::alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY};
 use crate::config::model::Config;
 use crate::deployment::Deployment;
-use crate::doctor::facts::alertmanager::{Launch, Listening, Member, OpenPort, State};
+use crate::doctor::facts::alertmanager::{ExpectedMember, Launch, Listening, OpenPort, State};
 use crate::doctor::facts::{Facts, Observations};
 use crate::health::cause::{Cause, Context};
 use crate::readiness::live::advice::NextStep;
@@ -45,7 +45,7 @@ struct Section<'a> {
     facts: &'a Facts,
     config: &'a Config,
     seen: &'a Observations,
-    member: &'a Member,
+    member: &'a ExpectedMember,
 }
 
 impl Section<'_> {

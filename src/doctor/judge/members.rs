@@ -13,7 +13,7 @@ use super::{firewall, launcher};
 use crate::alertmanager::flags::parse_address;
 use crate::alertmanager::observe::observed::stale;
 use crate::config::model::Config;
-use crate::doctor::facts::alertmanager::Member;
+use crate::doctor::facts::alertmanager::ExpectedMember;
 use crate::doctor::facts::gossip::{MissingMember, Response};
 use crate::doctor::facts::{Facts, Observations};
 use crate::health::cause::{Cause, Context};
@@ -22,7 +22,7 @@ pub(super) fn checks(
     facts: &Facts,
     config: &Config,
     seen: &Observations,
-    member: &Member,
+    member: &ExpectedMember,
 ) -> Vec<Check> {
     let (Some(listing), Some(listed)) = (&seen.gossip.listing, &member.member_list) else {
         return Vec::new();
@@ -65,7 +65,7 @@ pub(super) fn checks(
 }
 
 /// Returns the failure for a member that the local Alertmanager does not list.
-fn explain_missing(facts: &Facts, member: &Member, missing: &MissingMember) -> Check {
+fn explain_missing(facts: &Facts, member: &ExpectedMember, missing: &MissingMember) -> Check {
     let MissingMember { name: peer, address, here, there, has_no_label } = missing;
     let failure =
         |cause, detail: &str| Check::failed(cause, Context { machine: THIS_MACHINE, peer, detail });
@@ -115,7 +115,7 @@ fn explain_missing(facts: &Facts, member: &Member, missing: &MissingMember) -> C
 }
 
 /// Describes the member of the local cluster that has this name.
-fn describe_member_named(member: &Member, name: &str) -> Option<String> {
+fn describe_member_named(member: &ExpectedMember, name: &str) -> Option<String> {
     let (address, _) =
         member.member_list.iter().flatten().find(|(_, listed)| listed == name.as_bytes())?;
     let place =
@@ -125,7 +125,7 @@ fn describe_member_named(member: &Member, name: &str) -> Option<String> {
 
 /// Returns true if no `--cluster.peer` flag can refer to this address. Returns false if any of
 /// these flags has a host name, which might resolve to the address.
-fn lacks_peer_flag(member: &Member, address: SocketAddr) -> bool {
+fn lacks_peer_flag(member: &ExpectedMember, address: SocketAddr) -> bool {
     let is_other = |flag: &String| parse_address(flag).is_some_and(|peer| peer != address);
     member.flags.as_ref().is_some_and(|flags| flags.peers().iter().all(is_other))
 }

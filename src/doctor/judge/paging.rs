@@ -12,7 +12,7 @@ use crate::alertmanager::flags::{START_DELAY, parse_duration};
 use crate::alertmanager::observe::api::Labels;
 use crate::config::model::Config;
 use crate::deployment::Deployment;
-use crate::doctor::facts::alertmanager::{Api, Listening, Member, Metrics};
+use crate::doctor::facts::alertmanager::{Api, ExpectedMember, Listening, Metrics};
 use crate::health::cause::{Cause, Context};
 use crate::launcher::timers::{DEFAULT_PEER_TIMEOUT, PEER_TIMEOUT, forgets_failed_peers};
 use crate::text::{self, duration};
@@ -30,7 +30,7 @@ struct ClusterSize {
 }
 
 impl ClusterSize {
-    fn of(config: &Config, member: &Member) -> Self {
+    fn of(config: &Config, member: &ExpectedMember) -> Self {
         let listed: BTreeSet<_> =
             member.member_list.iter().flatten().map(|(address, _)| address.ip()).collect();
         let peers = config.peers.iter().filter(|peer| peer.has_alertmanager);
@@ -44,7 +44,7 @@ impl ClusterSize {
 pub(super) fn checks(
     deployment: &Deployment,
     config: &Config,
-    member: &Member,
+    member: &ExpectedMember,
     listening: &Listening,
 ) -> Vec<Check> {
     let api = match &listening.api {
@@ -98,7 +98,7 @@ pub(super) fn checks(
 }
 
 /// Lists the causes that [`checks`] has ruled out. It cannot detect other causes of duplicates.
-fn describe_checked(member: &Member, api: &Api, age: Option<Duration>) -> String {
+fn describe_checked(member: &ExpectedMember, api: &Api, age: Option<Duration>) -> String {
     // Without a bucket, it has sent nothing yet.
     let is_timed = api
         .metrics
@@ -119,14 +119,14 @@ fn describe_checked(member: &Member, api: &Api, age: Option<Duration>) -> String
     }
 }
 
-fn start_delay(member: &Member, age: Option<Duration>) -> Option<Check> {
+fn start_delay(member: &ExpectedMember, age: Option<Duration>) -> Option<Check> {
     let remaining_delay = member.duration(START_DELAY)?.checked_sub(age?)?;
     Some(Check::warning(Cause::StartDelay, &duration(remaining_delay.as_secs_f64())))
 }
 
 /// Warns if `group_interval` is no longer than the last member's wait for its turn to notify. The
 /// group is then flushed again during that wait, and the member sends an outdated notification.
-fn group_interval(member: &Member, configuration: &str, members: usize) -> Option<Check> {
+fn group_interval(member: &ExpectedMember, configuration: &str, members: usize) -> Option<Check> {
     let Some(interval) = shortest_group_interval(configuration) else {
         return Some(Check::skipped("group_interval not checked: its API shows no route"));
     };
@@ -145,11 +145,11 @@ fn group_interval(member: &Member, configuration: &str, members: usize) -> Optio
     Some(Check::warning(Cause::ShortGroupInterval, &detail))
 }
 
-fn peer_timeout(member: &Member) -> Duration {
+fn peer_timeout(member: &ExpectedMember) -> Duration {
     member.duration(PEER_TIMEOUT).unwrap_or(DEFAULT_PEER_TIMEOUT)
 }
 
-fn timeout_assumption(member: &Member) -> String {
+fn timeout_assumption(member: &ExpectedMember) -> String {
     match member.flags {
         Some(_) => String::new(),
         None => format!(", unless it has another {PEER_TIMEOUT}, which is not visible here"),
@@ -182,7 +182,7 @@ fn shortest_group_interval(configuration: &str) -> Option<Duration> {
 
 /// A migration leaves each member's old address among the failed peers. That asks for nothing if
 /// they expire soon, and if there are no more of them than members.
-fn failed_peers(member: &Member, metrics: &Metrics, size: &ClusterSize) -> Option<Check> {
+fn failed_peers(member: &ExpectedMember, metrics: &Metrics, size: &ClusterSize) -> Option<Check> {
     let count = metrics.failed_peers.checked_sub(size.absent_members)?;
     let detail = match count {
         0 => return None,
@@ -211,7 +211,11 @@ fn failed_requests(metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
 
 /// Warns of requests that have outlasted the peer timeout. A member gossips a notification only
 /// once the receiver has answered, so the next member has sent it too by then.
-fn slow_requests(member: &Member, metrics: &Metrics, age: Option<Duration>) -> Option<Check> {
+fn slow_requests(
+    member: &ExpectedMember,
+    metrics: &Metrics,
+    age: Option<Duration>,
+) -> Option<Check> {
     let timeout = peer_timeout(member).as_secs_f64();
     let limit = slow_limit(member, metrics)?;
 
@@ -236,7 +240,7 @@ fn slow_requests(member: &Member, metrics: &Metrics, age: Option<Duration>) -> O
 
 /// Returns the lowest latency bucket at or above the peer timeout; Alertmanager's last is 20 s. A
 /// lower one would also count requests that were fast enough.
-fn slow_limit(member: &Member, metrics: &Metrics) -> Option<f64> {
+fn slow_limit(member: &ExpectedMember, metrics: &Metrics) -> Option<f64> {
     let slow = peer_timeout(member).as_secs_f64()..f64::INFINITY;
     let limits = metrics.latencies.iter().map(|bucket| bucket.limit);
     limits.filter(|limit| slow.contains(limit)).reduce(f64::min)

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::check::{Check, THIS_MACHINE};
 use crate::alertmanager::flags::Flags;
 use crate::deployment::{Advice, Deployment};
-use crate::doctor::facts::alertmanager::{DEFAULT_PROBE_INTERVAL, Member, TimerSource, Timers};
+use crate::doctor::facts::alertmanager::{
+    DEFAULT_PROBE_INTERVAL, ExpectedMember, TimerSource, Timers,
+};
 use crate::doctor::facts::gossip::SlowPeer;
 use crate::health::cause::{Cause, Context};
 use crate::launcher::timers;
@@ -21,7 +23,11 @@ const TRAFFIC_THRESHOLD: f64 = 100e3;
 
 /// Reports the drawbacks of the timer values. The cluster works with any values, so these checks
 /// never fail.
-pub(super) fn checks(deployment: &Deployment, member: &Member, timers: &Timers) -> Vec<Check> {
+pub(super) fn checks(
+    deployment: &Deployment,
+    member: &ExpectedMember,
+    timers: &Timers,
+) -> Vec<Check> {
     let Some(flags) = &member.flags else { return Vec::new() };
     let Timers { source, state_size } = timers;
     let mut checks = match source {
@@ -62,7 +68,11 @@ fn repeated_defaults(flags: &Flags, state_size: u64) -> Vec<Check> {
 }
 
 /// Returns a note if a member without the launcher's timers probes at the default interval.
-fn default_timers(flags: &Flags, deployment: &Deployment, member: &Member) -> Option<Check> {
+fn default_timers(
+    flags: &Flags,
+    deployment: &Deployment,
+    member: &ExpectedMember,
+) -> Option<Check> {
     let flags_to_remove = match flags.duration(PROBE) {
         None => "--no-timers".to_owned(),
         Some(DEFAULT_PROBE_INTERVAL) => format!("--no-timers or {PROBE}"),
@@ -80,7 +90,7 @@ fn has_own_timers(flags: &Flags) -> bool {
     names.iter().any(|name| flags.value(name).is_some())
 }
 
-fn start_through_launcher(member: &Member) -> &'static str {
+fn start_through_launcher(member: &ExpectedMember) -> &'static str {
     if member.is_in_container() {
         "start it through `hushwire exec`"
     } else {
@@ -112,7 +122,7 @@ fn traffic(state_size: u64, interval: Duration) -> f64 {
 }
 
 /// Returns the check for a member whose round trip takes longer than Alertmanager's probes wait.
-pub(super) fn latency(member: &Member, slow: &SlowPeer) -> Check {
+pub(super) fn latency(member: &ExpectedMember, slow: &SlowPeer) -> Check {
     let peer = &slow.name;
     let needed_flags = probe_flags_for(slow.round_trip, member.probe_interval());
     let round_trip = slow.round_trip.as_millis();

@@ -11,7 +11,7 @@ use crate::alertmanager::observe::listeners;
 use crate::config::model::Config;
 use crate::container::overlay_netns::OverlayNetns;
 use crate::doctor::facts::Facts;
-use crate::doctor::facts::alertmanager::{Alertmanager, Member};
+use crate::doctor::facts::alertmanager::{Alertmanager, ExpectedMember};
 use crate::doctor::facts::gossip::{
     Gossip, MemberListing, MissingMember, OtherCluster, OtherPort, Response, SlowPeer,
 };
@@ -52,7 +52,7 @@ pub(super) fn probe(
 fn slow_peer(
     facts: &Facts,
     netns: &OverlayNetns,
-    member: &Member,
+    member: &ExpectedMember,
     peers: &[&PeerProbe],
 ) -> Option<SlowPeer> {
     let round_trip = |probe: &PeerProbe| probe.traffic()?.replies()?.round_trip;
@@ -83,7 +83,7 @@ fn confirm_above(
 fn compare_member_list(
     facts: &Facts,
     netns: &OverlayNetns,
-    member: &Member,
+    member: &ExpectedMember,
     listed: &Alive,
     peers: &[&PeerProbe],
 ) -> MemberListing {
@@ -130,7 +130,7 @@ fn compare_member_list(
 }
 
 /// Requests the state of the local member, and of a remote member that is missing from its list.
-fn probe_missing(member: &Member, name: String, address: SocketAddr) -> MissingMember {
+fn probe_missing(member: &ExpectedMember, name: String, address: SocketAddr) -> MissingMember {
     let here = request_state(member.expected_address, &member.label);
     let there = request_state(address, &member.label);
     let has_no_label = there == Response::Closed

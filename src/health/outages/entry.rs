@@ -11,8 +11,8 @@
 
 use std::str::FromStr;
 
+use super::history::Outage;
 use super::log_file::{FIRST_ENTRY_SLOT, MAX_TEXT_LEN, SLOTS};
-use super::record::Outage;
 
 /// The number of entries that the file holds.
 pub(super) const MAX_ENTRIES: usize = SLOTS - FIRST_ENTRY_SLOT;

@@ -15,8 +15,8 @@ use std::thread;
 use tracing::debug;
 
 use super::entry::{Entry, MAX_ENTRIES};
+use super::history::{History, KILLED, Outage, PAUSED, STOPPED};
 use super::log_file::{self, HEARTBEAT_SLOT, Heartbeat, RunState, SINCE_SLOT};
-use super::record::{KILLED, Outage, PAUSED, Record, STOPPED};
 use crate::tunnel::{PublicKey, Trouble};
 
 // All times are in seconds.
@@ -98,7 +98,7 @@ impl OutageLog {
     }
 
     /// Returns the outages between two Unix times; `None` while the log is not recording yet.
-    pub(crate) fn between(&self, from: u64, to: u64) -> Option<Record> {
+    pub(crate) fn between(&self, from: u64, to: u64) -> Option<History> {
         lock(&self.entries).as_ref()?.between(from, to)
     }
 }
@@ -484,7 +484,7 @@ impl Entries {
         changes
     }
 
-    fn between(&self, from: u64, to: u64) -> Option<Record> {
+    fn between(&self, from: u64, to: u64) -> Option<History> {
         if self.previous_heartbeat.is_some() {
             return None;
         }
@@ -495,7 +495,7 @@ impl Entries {
             |outage: &Outage| outage.overlaps(from, to) && outage.to != Some(outage.from);
         let mut outages: Vec<_> = entries.flat_map(Entry::outages).filter(is_wanted).collect();
         outages.sort_by_key(|outage| outage.from);
-        Some(Record { since: self.since, outages, more: 0 })
+        Some(History { since: self.since, outages, more: 0 })
     }
 }
 
@@ -543,7 +543,7 @@ mod tests {
             flush(&self.entries, &self.file);
         }
 
-        fn between(&self, from: u64, to: u64) -> Record {
+        fn between(&self, from: u64, to: u64) -> History {
             lock(&self.entries).as_ref().unwrap().between(from, to).unwrap()
         }
 

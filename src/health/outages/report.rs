@@ -10,8 +10,8 @@ use std::ops::Range;
 
 use serde::Serialize;
 
+use super::history::{History, KILLED, MachineHistory, Outage, STOPPED};
 use super::log::MIN_OUTAGE;
-use super::record::{KILLED, MachineRecord, Outage, Record, STOPPED};
 use crate::health::cause::{Cause, Context, Observation, Rank};
 use crate::tunnel::PublicKey;
 
@@ -82,7 +82,7 @@ impl OutageReport {
     /// times.
     pub(crate) fn collect<E>(
         window: Window,
-        fetch: impl Fn(u64, u64) -> Result<Vec<MachineRecord>, E>,
+        fetch: impl Fn(u64, u64) -> Result<Vec<MachineHistory>, E>,
     ) -> Result<Self, E> {
         // Fetch a little more than the window, because an outage just outside the window can
         // explain an outage inside it.
@@ -103,7 +103,7 @@ impl OutageReport {
 
     /// Joins logs into a report. `fetched_range` is the time range for which the logs were
     /// requested.
-    pub(crate) fn join(logs: &[MachineRecord], fetched_range: Range<u64>, window: Window) -> Self {
+    pub(crate) fn join(logs: &[MachineHistory], fetched_range: Range<u64>, window: Window) -> Self {
         let logs = Logs { logs, fetched_range };
         let machine_outages = logs.machine_outages();
         let mut claims = logs.tunnel_outages(&machine_outages);
@@ -131,15 +131,15 @@ impl OutageReport {
         };
 
         for log in logs.logs {
-            let Some(record) = &log.record else {
+            let Some(history) = &log.history else {
                 report.missing.push(label(log));
                 continue;
             };
-            if record.more > 0 {
-                report.more.insert(label(log), record.more);
+            if history.more > 0 {
+                report.more.insert(label(log), history.more);
             }
-            if record.since > window.from {
-                report.begins.insert(label(log), record.since);
+            if history.since > window.from {
+                report.begins.insert(label(log), history.since);
             }
         }
         report
@@ -149,7 +149,7 @@ impl OutageReport {
 /// Extends a range to cover every time at which a crash in these logs can have happened.
 ///
 /// A machine knows only its last heartbeat before a crash. Its peers' logs have the exact time.
-fn widen_to_crashes(mut range: Range<u64>, logs: &[MachineRecord]) -> Range<u64> {
+fn widen_to_crashes(mut range: Range<u64>, logs: &[MachineHistory]) -> Range<u64> {
     for crash in logs.iter().flat_map(outages).filter(|outage| outage.reason == KILLED) {
         let latest = span(crash).end.min(crash.from + MAX_HEARTBEAT_AGE);
         range.start = range.start.min(crash.from);
@@ -159,8 +159,8 @@ fn widen_to_crashes(mut range: Range<u64>, logs: &[MachineRecord]) -> Range<u64>
 }
 
 /// Returns the number of machines that have responded with all their outages.
-fn count_complete(logs: &[MachineRecord]) -> usize {
-    logs.iter().flat_map(|log| &log.record).filter(|record| record.more == 0).count()
+fn count_complete(logs: &[MachineHistory]) -> usize {
+    logs.iter().flat_map(|log| &log.history).filter(|history| history.more == 0).count()
 }
 
 /// An outage according to a single log.
@@ -221,7 +221,7 @@ struct PeerEvidence {
 
 /// The logs of all machines. A machine is identified by its name, which survives a key rotation.
 struct Logs<'a> {
-    logs: &'a [MachineRecord],
+    logs: &'a [MachineHistory],
     fetched_range: Range<u64>,
 }
 
@@ -250,12 +250,12 @@ impl Logs<'_> {
     ///
     /// A gap can overstate the downtime. After a crash it starts at the last heartbeat on disk, and
     /// setting the clock ahead leaves a gap without any downtime.
-    fn corroborate(&self, log: &MachineRecord, mut gap: Claim) -> Option<Claim> {
+    fn corroborate(&self, log: &MachineHistory, mut gap: Claim) -> Option<Claim> {
         let name = label(log);
         let peers = self.logs.iter().filter(|peer| peer.public_key != log.public_key);
         let evidence: Vec<_> = peers
             .filter_map(exact_record)
-            .map(|record| self.peer_evidence(record, &name, &gap.span))
+            .map(|history| self.peer_evidence(history, &name, &gap.span))
             .collect();
 
         if let Some(last_heard) = evidence.iter().filter_map(|peer| peer.last_heard).max() {
@@ -269,11 +269,11 @@ impl Logs<'_> {
         (length(&gap.span) >= MIN_OUTAGE && gap.span.start < self.fetched_range.end).then_some(gap)
     }
 
-    /// Returns the evidence in a peer's record about a machine that has a gap in its log.
-    fn peer_evidence(&self, record: &Record, machine: &str, gap: &Range<u64>) -> PeerEvidence {
+    /// Returns the evidence in a peer's history about a machine that has a gap in its log.
+    fn peer_evidence(&self, history: &History, machine: &str, gap: &Range<u64>) -> PeerEvidence {
         let mut outage_starts = Vec::new();
         let mut silences = Vec::new();
-        for outage in &record.outages {
+        for outage in &history.outages {
             let rank = Observation::from_label(&outage.reason).map(|seen| seen.cause.rank());
             let is_tunnel_up = matches!(rank, Some(Rank::Symptom | Rank::Located));
             match outage.peer {
@@ -287,7 +287,7 @@ impl Logs<'_> {
             }
         }
 
-        let start = gap.start.max(record.since).max(self.fetched_range.start);
+        let start = gap.start.max(history.since).max(self.fetched_range.start);
         let observed_span = start..gap.end.min(self.fetched_range.end);
         // A short span between two outages does not prove that the peer received anything, because
         // outages shorter than `MIN_OUTAGE` are not logged.
@@ -321,12 +321,12 @@ impl Logs<'_> {
     }
 
     /// Returns each outage whose exact times are known, together with the log that contains it.
-    fn exact_outages(&self) -> impl Iterator<Item = (&MachineRecord, &Outage)> {
+    fn exact_outages(&self) -> impl Iterator<Item = (&MachineHistory, &Outage)> {
         let all = self.logs.iter().flat_map(|log| outages(log).map(move |outage| (log, outage)));
         all.filter(|(_, outage)| outage.times <= 1)
     }
 
-    fn claim(&self, log: &MachineRecord, outage: &Outage) -> Claim {
+    fn claim(&self, log: &MachineHistory, outage: &Outage) -> Claim {
         let peer = outage.peer.map(|key| self.name(&key));
         Claim::new(&label(log), peer.as_deref(), outage)
     }
@@ -357,7 +357,7 @@ impl Logs<'_> {
 
     /// Returns the time from which each tunnel is in the log of at least one of its ends.
     fn covered_from(&self) -> Option<u64> {
-        let since = |log| exact_record(log).map_or(ONGOING, |record| record.since);
+        let since = |log| exact_record(log).map_or(ONGOING, |history| history.since);
         let mut starts: Vec<_> = self.logs.iter().map(since).collect();
         starts.sort_unstable();
         // Take the second-latest start: the tunnels of the machine whose log begins last are
@@ -483,24 +483,24 @@ fn span(outage: &Outage) -> Range<u64> {
     outage.from..outage.to.map_or(ONGOING, |to| to.max(outage.from.saturating_add(1)))
 }
 
-/// Returns a machine's record, unless the record is truncated or has outages without exact times.
-fn exact_record(log: &MachineRecord) -> Option<&Record> {
-    let record = log.record.as_ref()?;
-    (record.more == 0 && record.outages.iter().all(|outage| outage.times <= 1)).then_some(record)
+/// Returns a machine's history, unless the history is truncated or has outages without exact times.
+fn exact_record(log: &MachineHistory) -> Option<&History> {
+    let history = log.history.as_ref()?;
+    (history.more == 0 && history.outages.iter().all(|outage| outage.times <= 1)).then_some(history)
 }
 
-fn outages(log: &MachineRecord) -> impl Iterator<Item = &Outage> {
-    log.record.iter().flat_map(|record| &record.outages)
+fn outages(log: &MachineHistory) -> impl Iterator<Item = &Outage> {
+    log.history.iter().flat_map(|history| &history.outages)
 }
 
-fn label(log: &MachineRecord) -> String {
+fn label(log: &MachineHistory) -> String {
     log.name.clone().unwrap_or_else(|| log.public_key.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::outages::record::PAUSED;
+    use crate::health::outages::history::PAUSED;
     use crate::tunnel::KEY_LEN;
 
     const WINDOW: Window = Window { from: 1000, to: 1660, at: 1300, is_current: false };
@@ -511,7 +511,7 @@ mod tests {
 
     /// Returns the log of a machine: peer (0 for itself), start, end (0 if ongoing) and reason of
     /// each outage.
-    fn log(number: u8, outages: &[(u8, u64, u64, &str)]) -> MachineRecord {
+    fn log(number: u8, outages: &[(u8, u64, u64, &str)]) -> MachineHistory {
         let outage = |&(peer, from, to, reason): &(u8, u64, u64, &str)| Outage {
             peer: (peer > 0).then(|| key(peer)),
             name: None,
@@ -520,38 +520,38 @@ mod tests {
             times: 1,
             reason: reason.to_owned(),
         };
-        let record = Record { since: 0, outages: outages.iter().map(outage).collect(), more: 0 };
-        MachineRecord {
+        let history = History { since: 0, outages: outages.iter().map(outage).collect(), more: 0 };
+        MachineHistory {
             name: Some(format!("m{number}")),
             public_key: key(number),
-            record: Some(record),
+            history: Some(history),
         }
     }
 
-    fn missing(number: u8) -> MachineRecord {
-        MachineRecord { record: None, ..log(number, &[]) }
+    fn missing(number: u8) -> MachineHistory {
+        MachineHistory { history: None, ..log(number, &[]) }
     }
 
-    fn with(mut log: MachineRecord, edit: impl FnOnce(&mut Record)) -> MachineRecord {
-        edit(log.record.as_mut().unwrap());
+    fn with(mut log: MachineHistory, edit: impl FnOnce(&mut History)) -> MachineHistory {
+        edit(log.history.as_mut().unwrap());
         log
     }
 
-    fn report(logs: &[MachineRecord]) -> OutageReport {
+    fn report(logs: &[MachineHistory]) -> OutageReport {
         let fetch = |from, to| {
-            let cut = |log: &MachineRecord| with_record(log, |it| it.between(from, to));
+            let cut = |log: &MachineHistory| with_record(log, |it| it.between(from, to));
             Ok::<_, ()>(logs.iter().map(cut).collect())
         };
         OutageReport::collect(WINDOW, fetch).unwrap()
     }
 
-    fn with_record(log: &MachineRecord, map: impl Fn(&Record) -> Record) -> MachineRecord {
-        MachineRecord { record: log.record.as_ref().map(map), ..log.clone() }
+    fn with_record(log: &MachineHistory, map: impl Fn(&History) -> History) -> MachineHistory {
+        MachineHistory { history: log.history.as_ref().map(map), ..log.clone() }
     }
 
     /// Returns a line for each outage, which must be the same whichever machine asks.
     #[track_caller]
-    fn lines(logs: &[MachineRecord]) -> Vec<String> {
+    fn lines(logs: &[MachineHistory]) -> Vec<String> {
         let line = |it: &ReportedOutage| {
             let to = it.to.map_or("now".to_owned(), |to| to.to_string());
             let mark = if it.may_start_later { "?" } else { "" };
@@ -677,7 +677,7 @@ mod tests {
     #[test]
     fn report_is_healthy_only_if_logs_cover_every_tunnel_at_the_time() {
         let begins = |number, since| with(log(number, &[]), |it| it.since = since);
-        let verdict = |logs: &[MachineRecord]| (report(logs).is_healthy, report(logs).from);
+        let verdict = |logs: &[MachineHistory]| (report(logs).is_healthy, report(logs).from);
         assert_eq!(verdict(&[log(1, &[]), log(2, &[]), missing(3)]), (true, 1000));
         assert_eq!(verdict(&[log(1, &[]), missing(2), missing(3)]), (false, 1000));
         assert_eq!(verdict(&[begins(1, 1200)]), (true, 1200));

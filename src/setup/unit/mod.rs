@@ -121,7 +121,7 @@ impl Unit {
     pub(crate) fn user(&self) -> ServiceUser {
         ServiceUser {
             name: self.name.clone(),
-            is_dynamic: self.settings.value("DynamicUser") == Some("yes")
+            is_unprivileged: self.settings.value("DynamicUser") == Some("yes")
                 || self.settings.value("User") == Some("hushwire"),
             credentials: self.credentials(),
         }
@@ -133,7 +133,7 @@ impl Unit {
             self.capabilities()
                 .is_none_or(|granted| granted.iter().any(|capability| capability == name))
         };
-        !self.user().is_dynamic && has("CAP_SYS_ADMIN") && has("CAP_SYS_PTRACE")
+        !self.user().is_unprivileged && has("CAP_SYS_ADMIN") && has("CAP_SYS_PTRACE")
     }
 
     /// Returns the other running hushwire units. All instances share the same directories, and so

@@ -41,7 +41,7 @@ pub(crate) fn pre_remove(warn: Warn) -> io::Result<()> {
     if is_booted() {
         let _ = systemctl(&["daemon-reload"]);
     }
-    let mut plan = Plan::new();
+    let mut plan = Plan::rehearse();
     plan.obstacles.extend(binary_mounts().inspect_err(|error| warn(error)).unwrap_or_default());
     plan.obstacles.extend(saved_ruleset::obstacles());
     if !plan.obstacles.is_empty() {

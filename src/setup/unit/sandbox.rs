@@ -136,13 +136,13 @@ fn listed_paths(unit: &Unit, setting: &str) -> Vec<String> {
 /// Only root can test another user's access, so any other caller goes by the mode bits. If root's
 /// test is not possible, access counts as allowed, because an obstacle would make `check` fail.
 fn why_denied_by_mode(unit: &Unit, paths: &[PathBuf; 2], content: Content) -> Option<String> {
-    let needs_access_for_all = content == Content::Public && unit.user().is_dynamic;
+    let needs_access_for_all = content == Content::Public && unit.user().is_unprivileged;
     let hint = needs_access_for_all.then(|| config::access_hint(&paths[0])).flatten();
     if !geteuid().is_root() {
         return hint;
     }
 
-    let default = if unit.user().is_dynamic { &unit.name } else { "root" };
+    let default = if unit.user().is_unprivileged { &unit.name } else { "root" };
     let user = unit.settings.value("User").unwrap_or(default);
     let overrides_modes =
         |capabilities: Vec<String>| capabilities.iter().any(|name| name.starts_with("CAP_DAC_"));
@@ -176,7 +176,7 @@ fn ids_of(unit: &Unit, user: &str) -> Option<Ids> {
     let unused = *accounts::DYNAMIC.end();
     let (uid, mut gids) = match accounts::uid(user) {
         Some(uid) => (uid, accounts::gids_of(user)?),
-        None => unit.user().is_dynamic.then(|| (unused, vec![unused]))?,
+        None => unit.user().is_unprivileged.then(|| (unused, vec![unused]))?,
     };
     if let Some(group) = unit.settings.value("Group") {
         *gids.first_mut()? = accounts::gid(group)?;

@@ -407,7 +407,7 @@ fn refuse_unsafe_detach(config: &Config) -> Result<(), Failure> {
 /// Fails if another running instance of hushwire has a dynamic user. The drop-in runs our service
 /// as root, so root would become the owner of the directories that the two instances share.
 fn refuse_dynamic_user_sibling(unit: &Unit) -> Result<(), Failure> {
-    match unit.running_siblings().iter().find(|sibling| sibling.user().is_dynamic) {
+    match unit.running_siblings().iter().find(|sibling| sibling.user().is_unprivileged) {
         Some(sibling) => Err(refusal(format_args!(
             "a container needs {}.service to run as root, and {1}.service shares its directories. First give that \
              one User=root, with `systemctl edit {1}`",

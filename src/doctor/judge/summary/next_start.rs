@@ -2,7 +2,7 @@
 
 use super::super::check::Check;
 use crate::deployment::Deployment;
-use crate::doctor::facts::alertmanager::{Access, Files, Member, Metrics};
+use crate::doctor::facts::alertmanager::{Access, ExpectedMember, Files, Metrics};
 use crate::doctor::facts::startup::{OwnedContainer, Startup, Unit};
 use crate::doctor::facts::{Facts, Observations};
 use crate::text;
@@ -21,7 +21,7 @@ pub(super) fn answer(facts: &Facts, seen: &Observations, checks: &[Check]) -> St
         Restart::Unknown => unknown_items.push("its restart policy"),
     }
 
-    let listening = seen.alertmanager.member.as_ref().and_then(Member::listening);
+    let listening = seen.alertmanager.member.as_ref().and_then(ExpectedMember::listening);
     let files = match &seen.supervisor {
         Some(supervisor) => Some(&supervisor.files),
         None => listening.map(|listening| &listening.files),

@@ -48,8 +48,8 @@ impl Outage {
 
 /// The outages that one machine has recorded within a time range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    /// The record is complete from this time on.
+pub struct History {
+    /// The history is complete from this time on.
     pub since: u64,
     /// The outages, oldest first.
     pub outages: Vec<Outage>,
@@ -59,7 +59,7 @@ pub struct Record {
 }
 
 #[cfg(test)]
-impl Record {
+impl History {
     /// Returns the outages between two times.
     pub(super) fn between(&self, from: u64, to: u64) -> Self {
         let outages = self.outages.iter().filter(|outage| outage.overlaps(from, to));
@@ -67,13 +67,14 @@ impl Record {
     }
 }
 
-/// One machine, and its record if it has answered.
+/// One machine, and its history if it has answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MachineRecord {
+pub struct MachineHistory {
     /// The name in the configuration of the querying machine.
     pub name: Option<String>,
     pub public_key: PublicKey,
-    pub record: Option<Record>,
+    #[serde(rename = "record")]
+    pub history: Option<History>,
 }
 
 /// The maximum length of a reason.
@@ -81,10 +82,10 @@ const MAX_REASON_LEN: usize = 24;
 /// The minimum length of an encoded outage, in bytes.
 const MIN_OUTAGE_LEN: usize = r#"["",0,0,1,""],"#.len();
 
-/// A [`Record`] on the wire.
+/// A [`History`] on the wire.
 #[derive(Serialize, Deserialize)]
-struct WireRecord {
-    /// The time range of the request that this record responds to.
+struct WireHistory {
+    /// The time range of the request that this history responds to.
     asked: (u64, u64),
     since: u64,
     outages: Vec<WireOutage>,
@@ -132,20 +133,20 @@ impl WireOutage {
     }
 }
 
-/// Encodes a record in at most `max_len` bytes. If not all outages fit, the newest are omitted and
+/// Encodes a history in at most `max_len` bytes. If not all outages fit, the newest are omitted and
 /// counted in `more`.
 pub(crate) fn write_record(
-    record: &Record,
+    history: &History,
     asked: (u64, u64),
     now: u64,
     max_len: usize,
 ) -> Option<Vec<u8>> {
-    // Start with no more outages than could possibly fit. The loop below encodes the whole record
+    // Start with no more outages than could possibly fit. The loop below encodes the whole history
     // again for each outage that it removes, and a peer can request thousands of outages.
-    let candidates = record.outages.iter().take(max_len / MIN_OUTAGE_LEN);
+    let candidates = history.outages.iter().take(max_len / MIN_OUTAGE_LEN);
     let outages: Vec<_> = candidates.map(|outage| WireOutage::new(outage, now)).collect();
-    let more = record.outages.len() - outages.len();
-    let mut wire = WireRecord { asked, since: now.saturating_sub(record.since), outages, more };
+    let more = history.outages.len() - outages.len();
+    let mut wire = WireHistory { asked, since: now.saturating_sub(history.since), outages, more };
 
     loop {
         let text = serde_json::to_vec(&wire).ok()?;
@@ -157,17 +158,17 @@ pub(crate) fn write_record(
     }
 }
 
-/// Parses a peer's response into the time range that was requested and the peer's record. Omits
+/// Parses a peer's response into the time range that was requested and the peer's history. Omits
 /// outages whose peer is not in `machines`.
 pub(crate) fn read_record(
     text: &[u8],
     machines: &[PublicKey],
     now: u64,
-) -> Option<((u64, u64), Record)> {
-    let wire: WireRecord = serde_json::from_slice(text).ok()?;
+) -> Option<((u64, u64), History)> {
+    let wire: WireHistory = serde_json::from_slice(text).ok()?;
     let outages = wire.outages.into_iter().filter_map(|outage| outage.into_outage(machines, now));
     let since = now.saturating_sub(wire.since);
-    Some((wire.asked, Record { since, outages: outages.collect(), more: wire.more }))
+    Some((wire.asked, History { since, outages: outages.collect(), more: wire.more }))
 }
 
 #[cfg(test)]
@@ -181,7 +182,7 @@ mod tests {
         (0..9).map(|number| PublicKey::from_bytes([number; KEY_LEN])).collect()
     }
 
-    fn record(count: u64) -> Record {
+    fn record(count: u64) -> History {
         let outage = |number: u64| Outage {
             peer: keys().get(number as usize % 10).copied(),
             name: None,
@@ -190,7 +191,7 @@ mod tests {
             times: 1,
             reason: "silent".to_owned(),
         };
-        Record { since: 7, outages: (0..count).map(outage).collect(), more: 0 }
+        History { since: 7, outages: (0..count).map(outage).collect(), more: 0 }
     }
 
     #[test]
@@ -216,9 +217,9 @@ mod tests {
     #[test]
     fn outage_with_a_reason_beyond_24_bytes_is_left_out() {
         for (length, count) in [(24, 1), (25, 0)] {
-            let mut record = record(1);
-            record.outages[0].reason = "a".repeat(length);
-            let text = write_record(&record, (500, 0), NOW, 1000).unwrap();
+            let mut history = record(1);
+            history.outages[0].reason = "a".repeat(length);
+            let text = write_record(&history, (500, 0), NOW, 1000).unwrap();
             assert_eq!(read_record(&text, &keys(), NOW).unwrap().1.outages.len(), count);
         }
     }
@@ -234,9 +235,9 @@ mod tests {
                 let at = random.usize(..text.len());
                 text[at] = random.u8(..);
             }
-            let Some((_, record)) = read_record(&text, &keys(), NOW) else { continue };
+            let Some((_, history)) = read_record(&text, &keys(), NOW) else { continue };
             read += 1;
-            for outage in record.outages {
+            for outage in history.outages {
                 assert!(outage.to.is_none_or(|to| to >= outage.from), "{outage:?}");
                 assert!(!outage.reason.contains(|c: char| !c.is_ascii_lowercase() && c != '_'));
             }
