@@ -46,7 +46,7 @@
         tasks_from: service
       when: hushwire_container == ''
 
-    # The member must be on the overlay now, and pass `hushwire wait --joined` if another one runs. After a restart,
+    # The member must be on the overlay now, and pass `hushwire wait --next` if another one runs. After a restart,
     # Prometheus gets 130 s (alert_resend_seconds) to resend its alerts. New and stopped members start without a pause.
     - name: Wait until the next member may restart
       ansible.builtin.import_role:

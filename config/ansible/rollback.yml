@@ -25,7 +25,7 @@
     - name: Run your old tasks
       ansible.builtin.import_tasks: old-tasks.yml
 
-    # Restarts a service with its own cluster flags. The member must pass `hushwire wait --joined`, and Prometheus gets
+    # Restarts a service with its own cluster flags. The member must pass `hushwire wait --next`, and Prometheus gets
     # 130 s (alert_resend_seconds) to resend its alerts. With hushwire_quick_restart, only its API must answer.
     - name: Restore the member, and wait until the next one may restart
       ansible.builtin.import_role:

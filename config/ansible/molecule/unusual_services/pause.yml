@@ -21,9 +21,9 @@
         fails_with: Timed out
         restarts: [1]
 
-    - name: The run has ended in the pause, after the member had joined
+    - name: The run has ended in the pause
       ansible.builtin.assert:
-        that: "'Pause until Prometheus' in run.stdout_lines | select('match', 'TASK') | list | last"
+        that: "'Prometheus has resent the alerts' in run.stdout_lines | select('match', 'TASK') | list | last"
 
     - name: Test that nothing has reloaded firewalld
       ansible.builtin.import_tasks: ../shared/tasks/not_reloaded.yml

@@ -8,6 +8,7 @@ step=resume   starts a held member as it was, releases it, and waits for its API
 step=attach   runs it through the launcher, on its current address and with the required peers
 step=release  gives a held member its start at boot, or its restart policy, back
 
+It reads Alertmanager's flags itself, because a preview runs on machines that have no hushwire yet.
 A step that has begun also finishes when Ansible is interrupted, so a restart never ends with the stop.
 """
 
@@ -38,10 +39,6 @@ STOPPED = Path("/var/lib/hushwire-stopped")
 STATE_FILES = ("silences", "nflog")
 DEBIAN_STORAGE = "/var/lib/prometheus/alertmanager"
 DEBIAN_DEFAULTS = Path("/etc/default/prometheus-alertmanager")
-CONFIG = Path("/etc/hushwire/hushwire.toml")
-NETNS = CONFIG.with_suffix(".netns")
-DROP_INS = Path("/etc/systemd/system/hushwire.service.d")
-EXAMPLES = Path("/usr/share/hushwire/examples/hushwire.service.d")
 LAUNCHER = Path("/opt/hushwire/hushwire")
 # Alertmanager's binary, in any directory, and perhaps with a version or a platform in its name.
 BINARY = r"(?!-)[\w./-]*alertmanager(?:[-_.](?:v?\d|linux|bin)[\w.-]*)?"
@@ -89,11 +86,6 @@ def around_binary(words: list[str], launcher: list[str], flags: list[str]) -> li
     return words
 
 
-def is_configured(setting: str) -> bool:
-    """Returns true if a line of the shared file begins with this pattern."""
-    return CONFIG.exists() and bool(re.search(rf"(?m)^\s*{setting}", CONFIG.read_text()))
-
-
 def is_any_alertmanager_running() -> bool:
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
@@ -131,6 +123,8 @@ class Member:
     """What a service and a container have in common."""
 
     exists = False
+    # The name that hushwire's commands take.
+    target = ""
     is_on_host_network = True
     # The changes that the file which created a replaced container needs.
     changes: dict[str, Any] | None = None
@@ -178,13 +172,12 @@ class Member:
         raise NotImplementedError
 
     def comes_up(self, needs_launcher: bool) -> bool:
-        """Returns true once Alertmanager's API listens. A container can be up while its script hangs."""
+        """Returns true once Alertmanager's API answers. A container can be up while its script hangs."""
         end = time.monotonic() + START_TIMEOUT
         process = self.process()
         while process.pid and time.monotonic() < end:
-            port = port_of(process.words, "--web.listen-address", "9093")
-            listeners = self.run("nsenter", f"-t{process.pid}", "-n", "ss", "-Hltn", f"sport = :{port}", check=False)
-            if listeners and (process.is_launched or not needs_launcher):
+            ready = ["hushwire", "wait", "--ready", f"--member={self.target}", "--timeout=1"]
+            if self.run(*ready, check=False) and (self.process().is_launched or not needs_launcher):
                 return True
             time.sleep(0.5)
             process = self.process()
@@ -195,19 +188,25 @@ class Member:
 
     def needs_interface(self) -> bool:
         """Returns true if the interface has yet to move into a container, or back to the host."""
-        return self.has_stale_netns()
+        return bool(self.stale_container())
 
-    def has_stale_netns(self) -> bool:
-        """Returns true if the member is on the host network, and hushwire still follows a container."""
-        return self.is_on_host_network and NETNS.exists() and bool(re.search(r"(?m)^docker:", NETNS.read_text()))
+    def netns(self) -> dict[str, Any]:
+        """Returns the namespace that gets the interface; empty without one, and without a valid shared file."""
+        if not self.module.get_bin_path("hushwire"):
+            return {}
+        report = self.run("hushwire", "check", "--json", "--no-member", check=False)
+        return dict(json.loads(report or "{}").get("netns") or {})
 
-    def remove_netns(self) -> None:
+    def stale_container(self) -> str:
+        """Returns the container that hushwire still follows, although the member is on the host network."""
+        netns = self.netns() if self.is_on_host_network else {}
+        return str(netns["value"]) if netns.get("is_own") and netns["value"].startswith("docker:") else ""
+
+    def return_interface(self, container: str) -> None:
         """Returns the interface to the host, and takes away the privileges that a container needed."""
-        NETNS.unlink()
-        if not is_configured(r"netns\s*="):
-            self.run("rm", "-f", str(DROP_INS / "container.conf"))
-        self.run("systemctl", "daemon-reload")
-        self.run("systemctl", "restart", "hushwire")
+        self.run("hushwire", "detach", container)
+        # That stops hushwire if `attach` had started it.
+        self.run("systemctl", "enable", "--now", "hushwire")
         self.run("hushwire", "wait", "--timeout", "30")
 
     def exit_status(self) -> int:
@@ -279,6 +278,7 @@ class Service(Member):
     def __init__(self, module: AnsibleModule) -> None:
         super().__init__(module)
         self.name: str = module.params["member"]["unit"]
+        self.target = self.name
         self.exists = self.show("LoadState") == "loaded"
 
     def show(self, key: str) -> str:
@@ -288,12 +288,13 @@ class Service(Member):
         return Process(int(self.show("MainPID")))
 
     def obstacle(self) -> str:
-        if self.has_stale_netns() and self.run("systemctl", "is-active", "hushwire", check=False) == "active":
+        container = self.stale_container()
+        if container and self.run("systemctl", "is-active", "hushwire", check=False) == "active":
             status = self.run("hushwire", "status", "--json", check=False)
             if not status:
-                return f"hushwire does not answer, so the container in {NETNS} may still run. Run `hushwire doctor`."
+                return f"hushwire does not answer, so {container} may still run. Run `hushwire doctor`."
             if json.loads(status)["interface"]["attached"]:
-                return f"The container in {NETNS} still runs. Set hushwire_container, or remove that container."
+                return f"The container {container} still runs. Set hushwire_container, or remove that container."
         if self.state(self.process()) != "overlay" and TLS in self.show("ExecStart") + self.show("Environment"):
             return f"Remove {TLS} from the unit {self.name}, and run `systemctl daemon-reload`, but do not restart it."
         return ""
@@ -318,7 +319,7 @@ class Service(Member):
         is_remaining = self.spare is not None and self.state(process) == "outside"
         if is_remaining:
             self.prepare_unsaved_stop(process)
-        self.run("hushwire", "attach", self.name, *(["--force"] if is_hidden else []))
+        self.run("hushwire", "attach", self.name, "--alert-resend=0", *(["--force"] if is_hidden else []))
         if is_remaining:
             self.warn_unsaved(self.unsaved())
         if not self.is_current(self.process()):
@@ -354,6 +355,7 @@ class Container(Member):
     def __init__(self, module: AnsibleModule) -> None:
         super().__init__(module)
         self.name: str = module.params["member"]["container"]
+        self.target = f"docker:{self.name}"
         self.old = self.inspect()
         self.exists = True
         self.is_on_host_network = self.old["HostConfig"]["NetworkMode"] == "host"
@@ -397,10 +399,11 @@ class Container(Member):
             self.run("docker", "cp", f"{directory}/{path.name}", f"{self.name}:{path.parent}")
 
     def needs_interface(self) -> bool:
-        return self.needs_netns() or self.has_stale_netns()
+        return self.needs_netns() or super().needs_interface()
 
     def needs_netns(self) -> bool:
-        return self.lacks_overlay() and not is_configured(r"netns\s*=")
+        """Returns false if the shared file selects the container."""
+        return self.lacks_overlay() and bool(self.netns().get("is_own", True))
 
     def lacks_overlay(self) -> bool:
         return not self.is_on_host_network and self.state(self.process()) != "overlay"
@@ -509,7 +512,7 @@ class Container(Member):
 
     def attach(self) -> None:
         if self.needs_netns():
-            self.set_netns()
+            self.follow()
         if not self.has_launcher:
             self.replace()
         elif not self.is_current(self.process()):
@@ -527,15 +530,13 @@ class Container(Member):
         if self.spare is not None:
             self.recover(self.unsaved())
 
-    def set_netns(self) -> None:
-        """Makes hushwire put its interface into the container with this name."""
-        self.run("install", "-D", "-m", "644", "-t", str(DROP_INS), str(EXAMPLES / "container.conf"))
-        NETNS.write_text(f"docker:{self.name}\n")
-        NETNS.chmod(0o644)
-        self.run("systemctl", "daemon-reload")
-        self.run("systemctl", "restart", "hushwire")
-        if self.process().pid:
-            self.run("hushwire", "wait", "--timeout", "30")
+    def follow(self) -> None:
+        """Makes hushwire put its interface into the container, or on the host if that has the host's network."""
+        # The refusals are about a live cluster, whose other members the switch has stopped.
+        self.run("hushwire", "attach", "--force", self.target)
+
+    def return_interface(self, container: str) -> None:
+        self.follow()
 
     def replace(self) -> None:
         """Replaces the container with a copy that has the launcher. If that does not come up, the old one returns."""
@@ -677,8 +678,9 @@ def take_step(member: Service | Container | MissingContainer, step: str, is_dry_
         if is_dry_run:
             return not member.is_current(before)
         needed_interface = member.needs_interface()
-        if member.has_stale_netns():
-            member.remove_netns()
+        stale_container = member.stale_container()
+        if stale_container:
+            member.return_interface(stale_container)
         try:
             member.attach()
         finally:

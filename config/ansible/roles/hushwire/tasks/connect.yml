@@ -39,11 +39,9 @@
       moving: "{{ moving }}"
       # A member that runs alone moves before the new ones start, because they get its silences.
       starting: "{{ (alone + stopped) | reject('in', moving) | list }}"
-      is_complete: "{{ moving + alone + stopped == [] and _hushwire_reports | length == groups[hushwire_group] | length }}"
       is_split: "{{ last | length > 1 and not has_strict }}"
       has_strict: "{{ has_strict }}"
       defers_strict: "{{ not has_strict and (moving + _hushwire_peers_outside != [] or (alone != [] and overlay != [])) }}"
-      pid: "{{ _hushwire_report.member.pid }}"
   vars:
     members: "{{ _hushwire_reports | selectattr('has_alertmanager') | list }}"
     stopped: "{{ members | selectattr('member.state', '==', 'none') | map(attribute='host') | list }}"
@@ -52,7 +50,7 @@
     overlay: "{{ members | selectattr('member.state', '==', 'overlay') | map(attribute='host') | list }}"
     # A member that has just started may not hold the alerts yet, so its pause comes before any other restart.
     young: "{{ members | selectattr('host', 'in', overlay)
-      | selectattr('member.age_seconds', '<', alert_resend_seconds | default(130) | int) | map(attribute='host') | list }}"
+      | selectattr('member.age_seconds', '<', _hushwire_pause | int) | map(attribute='host') | list }}"
     has_strict: "{{ _hushwire_reports | selectattr('strict.in_force') | list != [] and not _hushwire_disables_strict | bool }}"
     # The last member of a live cluster is alone too, and may hold the only copy of the silences.
     last: "{{ members | selectattr('member.awaits_peers') | map(attribute='host') | list }}"

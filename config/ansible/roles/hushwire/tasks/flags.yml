@@ -7,11 +7,19 @@
   # A preview writes no file, so the present one may be missing, or lack this machine's key.
   failed_when: not ansible_check_mode and _hushwire_flags.rc != 0
 
+- name: Read the gossip addresses
+  ansible.builtin.command: hushwire check --json --no-member
+  register: _hushwire_addresses
+  changed_when: false
+  check_mode: false
+  failed_when: not ansible_check_mode and _hushwire_addresses.rc != 0
+
 - name: Provide the cluster flags as facts
   ansible.builtin.set_fact:
-    hushwire_alertmanager_flags: "{{ flags }}"
+    hushwire_alertmanager_flags: "{{ _hushwire_flags.stdout | default('--cluster.listen-address=' ~ assumed, true) }}"
     hushwire_alertmanager_cluster:
-      listen-address: "{{ flags | regex_search('listen-address=(\\S+)', '\\1') | first }}"
-      peers: "{{ flags | regex_findall('peer=(\\S+)') }}"
+      listen-address: "{{ gossip.address | default(assumed, true) }}"
+      peers: "{{ gossip.peers | default([]) }}"
   vars:
-    flags: "{{ _hushwire_flags.stdout | default('--cluster.listen-address=' ~ hushwire_address ~ ':9094', true) }}"
+    assumed: "{{ hushwire_address }}:9094"
+    gossip: "{{ (_hushwire_addresses.stdout | default('{}', true) | from_json).gossip | default({}) }}"

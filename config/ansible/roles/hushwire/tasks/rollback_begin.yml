@@ -94,8 +94,8 @@
     regexp: '^( *\[filter].*)'
     replace: '\1\nstrict = false'
 
-# `hushwire wait --joined` reaches the member only through the interface in its container. Without --force, `attach` may not
-# recognize Alertmanager in a stopped container that has its old start script again.
+# A member that is still on the overlay reaches this one only through the interface in its container.
+# Without --force, `attach` may not recognize Alertmanager in a stopped container that has its old start script again.
 - name: Attach the container again, if an earlier run has detached it
   ansible.builtin.command:
     argv: [hushwire, attach, --force, "{{ _hushwire_target }}"]

@@ -1,7 +1,11 @@
 ---
 # Step 3 of rollback.yml, for all machines at once.
+- name: Find the member's API
+  hushwire_member: {step: observe, member: "{{ _hushwire_arguments }}"}
+  register: _hushwire_member
+  when: hushwire_quick_restart | bool and _hushwire_has_alertmanager
 
-# `hushwire wait --joined` cannot reach these members.
+# `hushwire wait --next` would pass with any other member, and this needs all.
 - name: Require that the members are one cluster after a quick restart
   ansible.builtin.uri:
     url: "{{ _hushwire_api }}/status"

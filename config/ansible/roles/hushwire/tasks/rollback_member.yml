@@ -2,7 +2,7 @@
 # Step 2 of rollback.yml, after the user's old tasks.
 - name: Give the service its own cluster flags back
   ansible.builtin.command:
-    argv: [hushwire, detach, "{{ hushwire_unit }}", --restore, --no-restart]
+    argv: [hushwire, detach, "{{ hushwire_unit }}", --restore, --no-restart, --alert-resend=0]
   changed_when: true
   when: not _hushwire_has_container
 

@@ -5,9 +5,10 @@
   # A handler would start a new member without the launcher.
   when: _hushwire_report.member.state != 'none'
 
+# wait.yml has the pause.
 - name: Run the service through the launcher
   ansible.builtin.command:
-    argv: [hushwire, attach, --json, "{{ hushwire_unit }}"]
+    argv: [hushwire, attach, --json, --alert-resend=0, "{{ hushwire_unit }}"]
   register: _hushwire_attach
   changed_when: _hushwire_attach.rc == 0 and (_hushwire_attach.stdout | from_json).changed
   when: not ansible_check_mode

@@ -40,33 +40,24 @@
           restart it for a corrected start script, and the run would fail again.{% endif %}
       when: _hushwire_report.member.state != 'overlay'
 
-    - name: Wait until it has joined the other members
-      ansible.builtin.shell: hushwire wait --joined --timeout 60 {{ _hushwire_or_name_endpoint }} # noqa: command-instead-of-shell
-      changed_when: false
-      when: >-
-        inventory_hostname != _hushwire_order[0] or _hushwire_plan.running | difference([inventory_hostname]) != []
-        or _hushwire_report.member.peers_outside != []
-
 # A restarted Alertmanager holds no alerts until Prometheus has resent them. Its age counts, so that a repeated run
 # finishes an interrupted pause.
 - name: Protect the alerts from the next restart
   vars:
-    seconds: "{{ alert_resend_seconds | default(130) }}"
-    left: "{{ seconds | int - _hushwire_report.member.age_seconds }}"
-    has_restarted: "{{ _hushwire_report.member.pid | string != _hushwire_plan.pid | string }}"
+    has_others: "{{ inventory_hostname != _hushwire_order[0] or _hushwire_plan.running | difference([inventory_hostname]) != []
+      or _hushwire_report.member.peers_outside != [] }}"
     # No other member would hold the alerts while the only running one restarts.
     precedes_last: "{{ _hushwire_plan.running | length == 1 and _hushwire_plan.starting[-1:] == [inventory_hostname] }}"
-  when:
-    - not ansible_check_mode and groups[hushwire_group] | length > 1
-    - inventory_hostname in _hushwire_plan.running or precedes_last
+    needs_pause: "{{ groups[hushwire_group] | length > 1 and (inventory_hostname in _hushwire_plan.running or precedes_last) }}"
+    seconds: "{{ _hushwire_pause if needs_pause else 0 }}"
+  when: not ansible_check_mode
   block:
-    - name: Pause until Prometheus has resent the alerts
-      ansible.builtin.wait_for:
-        timeout: "{{ left }}"
-      when: left | int > 0
-
-    # It cannot pass while members are missing, or outside the overlay.
-    - name: Wait until all members have settled, and have the same silences
-      ansible.builtin.command: hushwire wait --cluster --timeout 300
+    - name: Wait until it has joined, and Prometheus has resent the alerts
+      ansible.builtin.shell: "{{ _hushwire_wait_next }} {{ seconds }} {{ _hushwire_or_name_endpoint }}" # noqa: command-instead-of-shell
       changed_when: false
-      when: has_restarted and _hushwire_plan.is_complete
+      when: has_others | bool
+
+    - name: Wait only for Prometheus, because no other member runs
+      ansible.builtin.command: "{{ _hushwire_wait_ready }} {{ seconds }}"
+      changed_when: false
+      when: needs_pause | bool and not has_others | bool

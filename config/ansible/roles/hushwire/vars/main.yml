@@ -20,6 +20,10 @@ _hushwire_refusal: >-
 _hushwire_has_alertmanager: "{{ hushwire_alertmanager | default(true) | string | lower != 'false' }}"
 _hushwire_has_container: "{{ _hushwire_has_alertmanager and hushwire_container != '' }}"
 _hushwire_target: "{{ 'docker:' ~ hushwire_container if _hushwire_has_container else hushwire_unit }}"
+# The two waits after a restart. Each needs the seconds of the pause at its end.
+_hushwire_wait_next: hushwire wait --next --member={{ _hushwire_target | quote }} --alert-resend
+_hushwire_wait_ready: hushwire wait --ready --member={{ _hushwire_target | quote }} --alert-resend
+_hushwire_pause: "{{ alert_resend_seconds | default(130) | int }}"
 # The latest output of `hushwire check --json` on each machine that the run reaches.
 _hushwire_reports: "{{ groups[hushwire_group] | map('extract', hostvars) | selectattr('_hushwire_report', 'defined')
   | map(attribute='_hushwire_report') | list }}"

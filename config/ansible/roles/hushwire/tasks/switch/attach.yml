@@ -83,7 +83,6 @@
 # A restarted Alertmanager holds no alerts until Prometheus has resent them.
 - name: Protect the alerts from the next restart
   vars:
-    seconds: "{{ alert_resend_seconds | default(130) }}"
     # Either these tasks have started it, or earlier ones of this play.
     has_started: "{{ _hushwire_attached is changed or _hushwire_before.pid != _hushwire_member.pid | default(_hushwire_before.pid) }}"
     # Missing members start without a pause, because the cluster needs them. A new or switched cluster has no others.
@@ -96,11 +95,11 @@
   when: has_started and not ansible_check_mode
   block:
     - name: Wait until the next one may restart
-      ansible.builtin.command: hushwire wait --cluster --alert-resend {{ seconds }} --timeout {{ seconds | int + 120 }}
+      ansible.builtin.command: "{{ _hushwire_wait_next }} {{ _hushwire_pause }}"
       changed_when: false
       when: must_be_complete
 
-    - name: Wait only for Prometheus, because the cluster cannot be checked
-      ansible.builtin.wait_for:
-        timeout: "{{ seconds }}"
+    - name: Wait only for Prometheus, because the other members may be down
+      ansible.builtin.command: "{{ _hushwire_wait_ready }} {{ _hushwire_pause }}"
+      changed_when: false
       when: (is_due or had_peers) and not must_be_complete

@@ -27,15 +27,11 @@
     mode: "0644"
   notify: Restart hushwire
 
-# An earlier run may have been interrupted before the restart. hushwire keeps a copy of the file that it runs with.
-# That copy has hushwire.netns at its end, as a comment, and may have a prefix before the lines of `strict`.
+# An earlier run may have been interrupted before the restart.
 - name: Check whether hushwire runs with this key and this file
-  ansible.builtin.shell: >-
-    copy=/var/lib/hushwire/etc-hushwire-hushwire.toml &&
-    test "$(sed '/^#: netns of this machine: /d; s/^#since-0.4# //' $copy)" = "$(cat /etc/hushwire/hushwire.toml)" &&
-    case "$(hushwire status --json)" in *'{{ hushwire_public_key }}'*) ;; *) false ;; esac
+  ansible.builtin.command: hushwire check --json --no-member
   register: _hushwire_running
-  changed_when: _hushwire_running.rc != 0
+  changed_when: _hushwire_running.rc != 0 or (_hushwire_running.stdout | from_json).daemon != 'current'
   failed_when: false
   check_mode: false
   notify: Restart hushwire

@@ -4,14 +4,19 @@
   register: _hushwire_observed
   any_errors_fatal: true
 
-- name: Check whether the present file has strict, or it has turned itself on
-  ansible.builtin.command: >-
-    grep --quiet -e '^ *strict *= *[^ f]' -e '"latch":'
-    /etc/hushwire/hushwire.toml /var/lib/hushwire/etc-hushwire-hushwire.toml.member
+# If this refuses the file, so does the check of configure.yml, before anything is written.
+- name: Check whether hushwire last ran with strict
+  ansible.builtin.command:
+    cmd: hushwire check --config=/dev/stdin --json --no-member
+    stdin: "{{ lookup('ansible.builtin.template', 'hushwire.toml.j2') }}"
+  environment:
+    # Where hushwire looks for private.key.
+    CREDENTIALS_DIRECTORY: /etc/hushwire
   register: _hushwire_has_strict
   changed_when: false
   failed_when: false
   check_mode: false
+  when: _hushwire_is_there
 
 - name: Share the observation
   ansible.builtin.set_fact:
@@ -19,7 +24,7 @@
   vars:
     more:
       host: "{{ inventory_hostname }}"
-      has_strict: "{{ _hushwire_has_strict.rc == 0 }}"
+      has_strict: "{{ _hushwire_has_strict.rc | default(2) == 0 and (_hushwire_has_strict.stdout | from_json).strict.in_force }}"
       alert_count: 0
       # prepare.yml sets these two, once the addresses are known.
       is_present: false

@@ -16,13 +16,14 @@
   hushwire_member: {step: prepare, member: "{{ _hushwire_arguments }}"}
   when: hushwire_container != ''
 
-# Once the interface belongs to a container, it is down whenever that container is.
-- name: Wait for the tunnels
+- name: Wait for the tunnels # noqa: command-instead-of-shell
   ansible.builtin.shell: >-
-    test -e /etc/systemd/system/hushwire.service.d/container.conf ||
     hushwire wait --peers {{ ansible_play_hosts | length - 1 }} --timeout 60 {{ _hushwire_or_name_endpoint }}
   changed_when: false
-  when: _hushwire_outside != [] or _hushwire_members | selectattr('needs_interface') | list != []
+  when:
+    - _hushwire_outside != [] or _hushwire_members | selectattr('needs_interface') | list != []
+    # Once the interface belongs to a container, it is down whenever that container is.
+    - not (_hushwire_addresses.stdout | default('{}', true) | from_json).netns | default(false)
 
 - name: Check whether the cluster has all members before any of them restarts
   ansible.builtin.command: hushwire wait --cluster --timeout 2
