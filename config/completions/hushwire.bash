@@ -169,12 +169,16 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__attach)
-            opts="-h --no-restart --migrate --no-timers --force --json --config --help"
+            opts="-h --no-restart --alert-resend --migrate --no-timers --force --json --config --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --alert-resend)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --migrate)
                     COMPREPLY=($(compgen -W "listen advertise" -- "${cur}"))
                     return 0
@@ -191,7 +195,7 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__check)
-            opts="-h --config --json --member --help"
+            opts="-h --config --json --member --no-member --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -213,12 +217,16 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__detach)
-            opts="-h --no-restart --restore --force --help"
+            opts="-h --no-restart --alert-resend --restore --force --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --alert-resend)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -805,13 +813,17 @@ _hushwire() {
             return 0
             ;;
         hushwire__subcmd__wait)
-            opts="-h --peers --tunnels --joined --cluster --timeout --interface --config --label --alert-resend --help"
+            opts="-h --peers --tunnels --joined --cluster --ready --next --member --timeout --interface --config --label --alert-resend --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --peers)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --member)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

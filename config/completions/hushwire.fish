@@ -62,6 +62,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand firewall" -s h -l help
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l member -d 'With --json: Alertmanager\'s service, or docker:NAME [default: the only Alertmanager here]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l json -d 'Print the state of hushwire, strict and Alertmanager on this machine as JSON'
+complete -c hushwire -n "__fish_hushwire_using_subcommand check" -l no-member -d 'With --json: omit Alertmanager\'s state, which can take a minute to become clear'
 complete -c hushwire -n "__fish_hushwire_using_subcommand check" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand reload" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
@@ -73,14 +74,17 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l cluster -d 
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l watch -d 'Print the status each second until interrupted; with --json, as one line'
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The number of peers that must be up' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l member -d 'With --ready or --next: Alertmanager\'s service, or docker:NAME, if several run here' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend. --ready and --next fail after 60 s plus --alert-resend' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'With --tunnels, --joined or --cluster: the Alertmanagers\' --cluster.label [default: the local Alertmanager\'s]' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'With --cluster, also wait until each Alertmanager has run this long, so that Prometheus has resent its alerts. Without a value, that is 130 s, enough for an evaluation interval of up to 2m' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'With --tunnels, --joined, --cluster or --next: the Alertmanagers\' --cluster.label [default: the local Alertmanager\'s]' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l alert-resend -d 'With --next, --ready or --cluster: how long Alertmanager must have run, so that Prometheus has resent its alerts. Without a value, that is 130 s, enough for an evaluation interval of up to 2m' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l tunnels -d 'Also wait until all peers of the file are up, and no firewall blocks the gossip port through the tunnel. This needs no Alertmanager, and adds 17 s to the timeout'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l joined -d 'Also wait until the Alertmanager here is in one cluster with all others, moved or not, and each of them answers through the tunnel'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l cluster -d 'Also wait until all Alertmanagers have settled, reach each other, and have the same silences'
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l ready -d 'Wait until the API of the Alertmanager here answers, if only to ask for a password or TLS'
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l next -d 'Wait until the next Alertmanager may restart: the one here answers, is in its cluster, has settled, and has had 130 s to get its alerts again'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l at -d 'Print the outages around an earlier time, and their causes' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand doctor" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
@@ -113,17 +117,19 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l dry-run -d 'P
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l replace-peer-name -d 'Replace the value of --cluster.peer-name with this machine\'s name'
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -l no-timers -d 'Keep Alertmanager\'s default timers, and send no leave after a crash'
 complete -c hushwire -n "__fish_hushwire_using_subcommand exec" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l alert-resend -d 'After restarting a member of a live cluster, give Prometheus this long to resend its alerts [default: 130]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l migrate -d 'Temporarily keep plaintext gossip, while a live cluster migrates' -r -f -a "listen\t'Step 1: accept gossip from the overlay too'
 advertise\t'Step 2: also advertise the overlay address'"
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l no-timers -d 'Keep Alertmanager\'s default timers, and send no leave after a crash'
-complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l force -d 'Attach it even if that splits a live cluster, or cuts off a member'
+complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l force -d 'Attach it even if that splits a live cluster, or cuts off a member, and do not wait'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -l json -d 'Print the result as JSON, with the fields "changed" and "message"'
 complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l alert-resend -d 'After restarting a member of a live cluster, give Prometheus this long to resend its alerts [default: 130]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l restore -d 'Use the service\'s own cluster flags again, which may mean plaintext gossip'
-complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l force -d 'With --restore, go ahead although strict is in force'
+complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l force -d 'With --restore, go ahead although strict is in force, and do not wait'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l address -d 'The overlay address of the first replica; the others count up from it' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l udp-only -d 'Add no TCP fallback, for a load balancer that cannot mix UDP and TCP'

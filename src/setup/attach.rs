@@ -5,13 +5,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::advice::{cannot_wrap_message, wrapper_advice};
 use super::uninstall::overlay_addresses;
 use super::verify;
 use crate::alertmanager::launch_mode::LaunchMode;
 use crate::alertmanager::local_member::{LocalMember, Trust};
 use crate::alertmanager::observe::discover::Process;
 use crate::alertmanager::systemd::Service;
-use crate::alertmanager::systemd::advice::{cannot_wrap_message, wrapper_advice};
 use crate::alertmanager::systemd::record::{self, Mode};
 use crate::readiness::peer_flags::Peers;
 use crate::sys::poll::poll_until;

@@ -4,11 +4,13 @@
 //! - [`conflicts`]: what a configuration would take from other programs
 //! - [`plan`]: decides how to restart a service
 //! - [`attach`]: makes a service use the launcher; [`verify`]: whether it has come up and joined
+//! - [`advice`]: what to change in a service that does not use the launcher
 //! - [`port_holder`]: finds another program that holds the gossip port
 //! - [`container`]: prepares the host for a container
 //! - [`unit`](mod@unit): hushwire's own systemd service, with its upgrade and removal
 //! - [`uninstall`]: takes all Alertmanagers off the overlay
 
+pub(crate) mod advice;
 pub(crate) mod attach;
 pub(crate) mod conflicts;
 pub(crate) mod container;

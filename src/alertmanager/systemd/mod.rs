@@ -2,7 +2,6 @@
 //!
 //! The operator's files are only read. hushwire changes a unit only through its [`record`].
 
-pub(crate) mod advice;
 pub(crate) mod dependencies;
 pub(crate) mod record;
 pub(crate) mod settings;

@@ -29,7 +29,8 @@ const JUDGE_MAY_USE: &str = "
     deployment::{Advice, Deployment, Machine, platform::Platform} overlay::Users control::uapi::ClientError
     config::{DEFAULT_GOSSIP_PORT, Errors, Netns, Peer, model::Config, netns::{Selector, is_podman}}
     container::engine::Details
-    alertmanager::container::{LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT}
+    alertmanager::launch_mode::LaunchMode::
+    alertmanager::container::{AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT}
     alertmanager::flags::{Flags, Migration, START_DELAY, parse_address, parse_duration} launcher::timers::
     readiness::live::advice::NextStep alertmanager::{memberlist::Alive, observe::{api::Labels, observed::stale}}";
 

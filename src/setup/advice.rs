@@ -1,9 +1,9 @@
 //! Says what to change so that a service's Alertmanager runs through the launcher. It changes nothing.
 
-use super::Service;
-use super::record::{self, LAUNCH};
 use crate::alertmanager::find_member::possible_members;
 use crate::alertmanager::observe::discover::Process;
+use crate::alertmanager::systemd::Service;
+use crate::alertmanager::systemd::record::{self, LAUNCH};
 use crate::text::shell;
 
 /// Explains why no Alertmanager of this machine is on the overlay, with the command or the line
@@ -63,7 +63,7 @@ fn explain_service(service: &Service) -> String {
     }
 }
 
-pub(crate) fn cannot_wrap_message(name: &str) -> String {
+pub(super) fn cannot_wrap_message(name: &str) -> String {
     format!(
         "the generator cannot wrap {name}: it needs one ExecStart with a known prefix, no root directory, and \
          /usr/bin in ExecPaths= if it has NoExecPaths="
@@ -72,7 +72,7 @@ pub(crate) fn cannot_wrap_message(name: &str) -> String {
 
 /// Returns advice on which line of a wrapper to change. We cannot rewrite the flags from outside,
 /// because only the wrapper knows Alertmanager's arguments.
-pub(crate) fn wrapper_advice(service: &Service) -> String {
+pub(super) fn wrapper_advice(service: &Service) -> String {
     let prefix = shell::line(&[LAUNCH, service.name()]);
     let change = match service.wrapper_line() {
         Some((line, at)) => {
