@@ -24,5 +24,8 @@ use verdict::LiveCluster;
 /// Returns the cluster of an Alertmanager; `None` if it is alone, `strict` cuts it off, or all
 /// members have moved.
 pub(crate) fn cluster_of(process: Process, config: &Config) -> Option<LiveCluster> {
-    LiveCluster::of(&LocalMember::of_process(process, Trust::Guess, Some(config))?, config)
+    match LocalMember::of_process(process, Trust::Guess, Some(config)) {
+        Some(local) => LiveCluster::of(&local, config),
+        None => LiveCluster::inferred(&process.flags(), config),
+    }
 }

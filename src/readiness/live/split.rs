@@ -56,7 +56,11 @@ pub(crate) fn find_split(
         .flatten()
         .filter(|socket| is_covered(Some(socket.uid), socket.address))
         .map(|socket| Observed::at(&[socket.address.ip()], socket.address.port()))
-        .map(|observed| (LocalMember::of_observed(&observed, Some(config), None), false));
+        .map(|observed| {
+            // It may be a neighbour's, so the overlay's label says nothing about its own.
+            let label = observed.flags.is_none().then_some("");
+            (LocalMember::of_observed(&observed, Some(config), label), false)
+        });
     let members = |is_guess| {
         let candidates = candidates.iter().filter(move |candidate| candidate.is_guess == is_guess);
         candidates.filter_map(move |candidate| {

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::alertmanager::flags::parse_address;
+use crate::alertmanager::flags::{Flags, parse_address};
 use crate::alertmanager::local_member::LocalMember;
 use crate::config::model::Config;
 use crate::readiness::strays;
@@ -45,11 +45,9 @@ impl LiveCluster {
     /// Returns the cluster of a member; `None` if it is alone, `strict` cuts it off, or all members
     /// have moved.
     pub(crate) fn of(local: &LocalMember, config: &Config) -> Option<Self> {
-        local.flags.as_ref()?.gossip_port()?;
+        let flags = local.flags.as_ref().filter(|flags| flags.gossip_port().is_some())?;
         let Some(outside) = Outside::of(local, config) else {
-            // Alertmanager does not answer yet, so assume that its configured peers are alive.
-            let inferred = Self { is_inferred_from_flags: true, ..Self::default() };
-            return has_peer_flag_outside(local, config).then_some(inferred);
+            return Self::inferred(flags, config);
         };
 
         let Outside { others, is_last_to_move, exception, is_proxied } = outside;
@@ -58,6 +56,13 @@ impl LiveCluster {
         let is_live = !others.is_empty() || is_last_to_move && exception.is_none();
         let cluster = Self { exception, is_proxied, is_inferred_from_flags: false };
         (is_live && !local.is_cut_off()).then_some(cluster)
+    }
+
+    /// Returns the cluster of a member that does not answer, whose configured peers may be alive.
+    pub(super) fn inferred(flags: &Flags, config: &Config) -> Option<Self> {
+        flags.gossip_port()?;
+        let inferred = Self { is_inferred_from_flags: true, ..Self::default() };
+        has_peer_flag_outside(flags, config).then_some(inferred)
     }
 }
 
@@ -81,7 +86,8 @@ impl Outside {
         let has_moved_member = local.lists_moved_member(config);
         // In a new cluster, the first member on the overlay joins all others through the tunnel, so
         // they list each other although they never had a peer flag.
-        let had_no_peer = local.flags.is_some() && !has_peer_flag_outside(local, config);
+        let had_no_peer =
+            local.flags.as_ref().is_some_and(|flags| !has_peer_flag_outside(flags, config));
         if listed.len() == 1 || local.is_cut_off() && had_no_peer && has_moved_member {
             return Some(alone);
         }
@@ -124,9 +130,9 @@ fn exception(gossip: SocketAddr, has_tls: bool, config: &Config) -> Option<Excep
     }
 }
 
-fn has_peer_flag_outside(local: &LocalMember, config: &Config) -> bool {
+fn has_peer_flag_outside(flags: &Flags, config: &Config) -> bool {
     let is_in_overlay = |address: SocketAddr| config.is_in_overlay(address.ip());
-    local.peer_flags().iter().any(|peer| !parse_address(peer).is_some_and(is_in_overlay))
+    flags.peers().iter().any(|peer| !parse_address(peer).is_some_and(is_in_overlay))
 }
 
 #[cfg(test)]
