@@ -178,8 +178,9 @@ impl<'a> NextCheck<'a> {
             processes.retain(|process| process.unit().is_some_and(|unit| units.contains(&unit)));
         } else if processes.iter().any(has_launcher) {
             processes.retain(has_launcher);
-        } else if let Some(member) = tunnel.config.and_then(find_member::member) {
-            processes = vec![member];
+        } else if let Some(config) = tunnel.config {
+            let member = find_member::member(config);
+            processes.retain(|found| member.map_or(!found.may_be_neighbour(), |own| *found == own));
         }
 
         // A wrapper script, and whatever else it has started, has the launcher's mark too.
@@ -190,7 +191,7 @@ impl<'a> NextCheck<'a> {
             processes.retain(is_binary);
         }
         match processes[..] {
-            [] => Err(yet(NOT_RUNNING.to_owned())),
+            [] => Err(yet(format!("{NOT_RUNNING}; if it does, name it with --member"))),
             [only] if has_launcher(&only) => Ok(Some((only, Trust::Member))),
             [only] => Ok(Some((only, Trust::Guess))),
             _ => Err(NotJoined::Never(SEVERAL.to_owned())),
@@ -226,8 +227,7 @@ impl<'a> NextCheck<'a> {
         };
         let setup = Setup {
             config: tunnel.config,
-            belongs_on_overlay: !self.deployment.is_host()
-                || local.process.is_some_and(is_attached),
+            belongs_on_overlay: !self.deployment.is_host() || local.process.is_none_or(is_attached),
             has_launcher: local.process.map(|process| process.launch_mode().is_some()),
             reason_for_running_alone: local
                 .process

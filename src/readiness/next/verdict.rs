@@ -4,7 +4,7 @@
 
 use crate::alertmanager::local_member::LocalMember;
 use crate::alertmanager::memberlist::Alive;
-use crate::alertmanager::survey::{other_members, own_member};
+use crate::alertmanager::survey::{Identity, other_members, own_member};
 use crate::config::model::Config;
 use crate::deployment::Deployment;
 use crate::readiness::joined::{describe_blocked, restore_launcher};
@@ -17,7 +17,8 @@ const NO_CLUSTER_HINT: &str =
 #[derive(Default)]
 pub(super) struct Setup<'a> {
     pub(super) config: Option<&'a Config>,
-    /// True if the member is attached, or hushwire runs with it in a container or a pod.
+    /// True if the member is attached, or may be: its process is hidden, or hushwire runs with it in
+    /// a container.
     pub(super) belongs_on_overlay: bool,
     /// True if the launcher has started the member; `None` if its process is hidden.
     pub(super) has_launcher: Option<bool>,
@@ -76,13 +77,26 @@ pub(super) fn choose_check(
 /// Judges a member that lists others, and describes its cluster. `unreachable` are the members that
 /// do not answer a ping.
 pub(super) fn judge_outside(local: &LocalMember, unreachable: &Alive) -> Result<String, String> {
-    rejoined::judge(local, unreachable).map_err(|cause| {
-        format!("Alertmanager has not rejoined its cluster: {cause}. {}", rejoined::ADVICE)
-    })?;
-    Ok(match &local.listed {
-        Ok(listed) => format!("it is in a cluster of {} members", listed.len()),
-        Err(_) => "other members are connected to it".to_owned(),
-    })
+    let listed = || local.listed.iter().flatten();
+    // Alertmanager 0.25 can list a killed member for ever, beside its successor. Behind proxies, all
+    // members have the same loopback address.
+    let is_replaced = |(address, _): &&Identity| {
+        !address.ip().is_loopback()
+            && listed().any(|other| other.0 == *address && !unreachable.contains(other))
+    };
+    let (replaced, missing): (Vec<_>, Vec<_>) = unreachable.iter().partition(is_replaced);
+    let count = listed().count() - replaced.len();
+    let verdict = match count {
+        1 => Err("it runs alone".to_owned()),
+        _ => rejoined::judge(local, &missing.into_iter().cloned().collect()),
+    };
+    match (verdict, count) {
+        (Ok(()), 0) => Ok("other members are connected to it".to_owned()),
+        (Ok(()), _) => Ok(format!("it is in a cluster of {count} members")),
+        (Err(cause), _) => {
+            Err(format!("Alertmanager has not rejoined its cluster: {cause}. {}", rejoined::ADVICE))
+        }
+    }
 }
 
 /// `symptom` completes "Alertmanager …".
@@ -183,6 +197,19 @@ mod tests {
         let setup = Setup { config: Some(&config), belongs_on_overlay: true, ..Setup::default() };
         assert!(verdict(alone, &setup).starts_with("None"));
         assert_eq!(verdict(|_| {}, &setup), "Rejoined");
+    }
+
+    #[test]
+    fn killed_predecessor_neither_fails_nor_counts() {
+        let killed = (not_moved(1).0, b"killed".to_vec());
+        let verdict = |listed: &[Identity]| {
+            let local =
+                LocalMember { listed: Ok(listed.iter().cloned().collect()), ..old_member(|_| {}) };
+            judge_outside(&local, &[killed.clone()].into())
+        };
+        let pair = verdict(&[not_moved(1), killed.clone(), not_moved(2)]);
+        assert_eq!(pair.unwrap(), "it is in a cluster of 2 members");
+        assert!(verdict(&[not_moved(1), killed.clone()]).unwrap_err().contains("it runs alone"));
     }
 
     #[test]

@@ -12,6 +12,8 @@ use crate::support::{Scratch, seconds, wait_for};
 
 /// Hides the processes of the machine, as from a sidecar.
 const HIDE: [&str; 4] = ["unshare", "--pid", "--fork", "--mount-proc"];
+/// Shows only their command lines, as in the container of `run`, or to another user.
+const RESTRICT: [&str; 2] = ["setpriv", "--bounding-set=-sys_ptrace"];
 const PASSED: &str = "the next member may restart";
 const SAME_STATE: &str = "these members have the same silences";
 
@@ -91,6 +93,9 @@ fn member_that_the_launcher_has_started_alone_fails() {
     tunnels[0].terminate();
     members[0].restart_through(&tunnels[0].launcher(&[]), &flags(1));
     keeps_failing(&tunnels[0], &[], "the launcher has started Alertmanager alone");
+    for prefix in [&HIDE[..], &RESTRICT] {
+        assert_fails(&next(&tunnels[0], prefix, &["--timeout=1"]), "has its gossip port closed");
+    }
 }
 
 #[test]
