@@ -129,7 +129,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand attach" -s h -l help -
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l alert-resend -d 'After restarting a member of a live cluster, give Prometheus this long to resend its alerts [default: 130]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l no-restart -d 'Do not restart the service, or hushwire; the change takes effect at its next start'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l restore -d 'Use the service\'s own cluster flags again, which may mean plaintext gossip'
-complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l force -d 'With --restore, go ahead although strict is in force, and do not wait'
+complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -l force -d 'Do not wait for the cluster, and with --restore, go ahead although strict is in force'
 complete -c hushwire -n "__fish_hushwire_using_subcommand detach" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l address -d 'The overlay address of the first replica; the others count up from it' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand init-site" -l udp-only -d 'Add no TCP fallback, for a load balancer that cannot mix UDP and TCP'

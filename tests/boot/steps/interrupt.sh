@@ -63,6 +63,9 @@ signal_ends_only_the_wait() {
   tee "$work/said" <"$work/attach"
   said 'has finished. Run `hushwire wait --next` before you restart another member'
   listens 10.99.0.1:9094
+  succeeds hushwire attach "$DEBIAN" --no-timers --alert-resend=15
+  said 'already attached'
+  said 'the next member may restart'
 }
 
 # fails_while_waiting COMMAND...: runs a command once `attach` waits. That must then fail, without a restart.
