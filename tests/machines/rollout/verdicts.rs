@@ -15,31 +15,54 @@ use crate::support::machine::filter;
 use crate::support::tunnel::{GOSSIP_ONLY, HUSHWIRE, Identity, Tunnel};
 use crate::support::{Scratch, seconds, wait_for};
 
+const CLOSED: &str =
+    "nothing listens on 10.99.0.1:9094, so Alertmanager is stopped or listens elsewhere";
+
 #[test]
 fn before_midway_and_after_a_migration() {
     let lab = Lab::new(2);
     let mut members = start_members(&lab, [1, 2].map(old_flags));
     let tunnels = start_tunnels(&lab, "strict = false");
-    answers(&tunnels[0], ["?before", "", ""]);
+    answers(
+        &tunnels[0],
+        ["outside", "joined: machine2 still to move: machine1 and machine2 (0)", "Open port"],
+    );
 
     members[0].restart_through(&tunnels[0].launcher(&[]), &old_flags(1));
-    answers(&tunnels[0], ["?midway", "", ""]);
+    answers(
+        &tunnels[0],
+        [
+            "overlay machine2",
+            "joined: machine2 still to move: machine2 (0)",
+            "Member outside the overlay",
+        ],
+    );
 
     members[1].restart_through(&tunnels[1].launcher(&[]), &old_flags(2));
-    answers(&tunnels[0], ["?after", "", ""]);
+    answers(&tunnels[0], ["overlay", "joined: machine2 (0)", ""]);
 
     members[1].process().terminate(seconds(20));
-    answers(&tunnels[0], ["?stopped peer", "", ""]);
+    answers(
+        &tunnels[0],
+        ["overlay", "runs alone; on machine2, nothing listens on 10.99.0.2:9094", "Gossip port"],
+    );
 
     members[0].process().terminate(seconds(20));
-    answers(&tunnels[0], ["?no member", "", ""]);
+    answers(&tunnels[0], ["none", CLOSED, "Gossip port"]);
 }
 
 #[test]
 fn separate_members() {
     let lab = Lab::new(2);
     let _members = start_members(&lab, [1, 2].map(|number| old_flags(number)[..1].to_vec()));
-    answers(&start_tunnels(&lab, "")[0], ["?separate", "", ""]);
+    answers(
+        &start_tunnels(&lab, "")[0],
+        [
+            "alone",
+            "machine1's Alertmanager runs alone (1)",
+            "Member outside the overlay, Open port",
+        ],
+    );
 }
 
 #[test]
@@ -48,7 +71,10 @@ fn tls() {
     let tls = tls_flag(&files);
     let _members =
         start_members(&lab, [1, 2].map(|it| [old_flags(it), vec![tls.clone()]].concat()));
-    answers(&start_tunnels(&lab, "")[0], ["?tls", "", ""]);
+    answers(
+        &start_tunnels(&lab, "")[0],
+        ["outside tls", "only members with a certificate can query it (1)", "Open port"],
+    );
 }
 
 #[test]
@@ -56,14 +82,14 @@ fn proxy() {
     let lab = Lab::new(2);
     let _proxies = [(1, 2), (2, 1)].map(|(own, peer)| forwarders(lab.machine(own), peer));
     let _members = start_members(&lab, behind_forwarders());
-    answers(&start_tunnels(&lab, "")[0], ["?proxy", "", ""]);
+    answers(&start_tunnels(&lab, "")[0], ["outside proxy", CLOSED, "Gossip port"]);
 }
 
 #[test]
 fn one_address() {
     let lab = Lab::new(2);
     let _members = start_members(&lab, plaintext("listen"));
-    answers(&start_tunnels(&lab, "")[0], ["?one address", "", ""]);
+    answers(&start_tunnels(&lab, "")[0], ["outside one_address", CLOSED, "Gossip port, Open port"]);
 }
 
 #[test]
@@ -72,7 +98,10 @@ fn strict_without_the_launcher() {
     let tunnels = start_tunnels(&lab, "strict = 0");
     let _members =
         start_members(&lab, [old_flags(1)[..1].to_vec(), tunnels[1].alertmanager_flags()]);
-    answers(&tunnels[0], ["?strict", "", ""]);
+    answers(
+        &tunnels[0],
+        ["alone", "runs without the launcher, and strict blocks its gossip", "Open port"],
+    );
 }
 
 #[test]
@@ -81,7 +110,12 @@ fn wrong_label() {
     let tunnels = start_tunnels(&lab, "strict = false");
     let _members = Alertmanager::start_all(&lab, &tunnels);
     // Debian 12's Alertmanager has no labels, so the command gets the wrong one.
-    answers_with(&tunnels[0], &[], &["--label=other"], ["?label", "", ""]);
+    answers_with(
+        &tunnels[0],
+        &[],
+        &["--label=other"],
+        ["overlay", "as it does if its --cluster.label is not \"other\" (1)", ""],
+    );
 }
 
 #[test]
@@ -90,7 +124,7 @@ fn hidden_process() {
     let tunnels = start_tunnels(&lab, "strict = false");
     let _members = Alertmanager::start_all(&lab, &tunnels);
     let hide = ["unshare", "--pid", "--fork", "--mount-proc"];
-    answers_with(&tunnels[0], &hide, &[], ["?hidden", "", ""]);
+    answers_with(&tunnels[0], &hide, &[], ["none", "joined: machine2 (0)", ""]);
 }
 
 #[test]
@@ -99,7 +133,10 @@ fn frozen_peer() {
     let tunnels = start_tunnels(&lab, "strict = false");
     let mut members = start_patient_members(&lab, &tunnels);
     members[1].process().signal(Signal::SIGSTOP);
-    answers(&tunnels[0], ["?frozen", "", ""]);
+    answers(
+        &tunnels[0],
+        ["overlay", "machine2: 10.99.0.2:9094 accepts the connection, but sends nothing", ""],
+    );
 }
 
 #[test]
@@ -109,7 +146,14 @@ fn blocked_tunnel() {
     let _members = start_patient_members(&lab, &tunnels);
     filter(lab.machine(2), "input", "udp dport 51820 drop");
     filter(lab.machine(2), "output", "udp sport 51820 drop");
-    answers(&tunnels[0], ["?blocked", "", ""]);
+    answers(
+        &tunnels[0],
+        [
+            "overlay",
+            "no other member answers on the overlay; the tunnel to machine2 is down",
+            "No answer",
+        ],
+    );
 }
 
 fn start_members(lab: &Lab, flags: [Vec<String>; 2]) -> [Alertmanager<'_>; 2] {
@@ -151,14 +195,6 @@ fn answers_with(tunnel: &Tunnel<'_>, prefix: &[&str], options: &[&str], expected
             failures(&run(&["doctor", "--json"])),
         ]
     };
-    if expected[0].starts_with('?') {
-        //RECORD
-        for _ in 0..3 {
-            std::thread::sleep(seconds(8));
-            println!("RECORD {} {:?}", expected[0], found());
-        } //RECORD
-        return; //RECORD
-    } //RECORD
     wait_for(&format!("{expected:?}"), seconds(90), || {
         let [state, words, failures] = found();
         println!("{state} | {words} | {failures}");
