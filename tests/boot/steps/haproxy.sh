@@ -89,6 +89,7 @@ containers_beside_proxy() {
 # Each old script leaves its socket behind at its last stop, as on a busy machine. So do both in the rollback, where the
 # reader forgets unlink-early on machine2.
 run_behind_haproxy() {
+  waits_for_next=true
   edit=edit_proxied_project plan=plan_script_change
   before_first_deploy=$(guide_block block:run-leave)$'\n'$KILL_LISTENER
   with_proxied_containers 0.0.0.0

@@ -47,6 +47,7 @@ tls_containers() {
 
 # config/docs/run sends these members to the quick restart for their second deploy.
 run_with_tls() {
+  waits_for_next=true
   next_step='then a quick restart'
   create_certificate "$THREE_HOSTS"
   with_live_members start_tls_project 3

@@ -5,6 +5,7 @@
 has_sidecar=true
 
 sidecar_live_cluster() {
+  waits_for_next=true
   plan=plan_sidecar
   with_live_members start_own_project
   on_each build_hushwire_image
