@@ -179,8 +179,12 @@ impl<'a> NextCheck<'a> {
         } else if processes.iter().any(has_launcher) {
             processes.retain(has_launcher);
         } else if let Some(config) = tunnel.config {
+            // Without a tunnel here, the file may be left over from `run` or a sidecar, whose member
+            // is in a container.
+            let may_be_member =
+                |found: &Process| tunnel.status.is_err() || !found.may_be_neighbour();
             let member = find_member::member(config);
-            processes.retain(|found| member.map_or(!found.may_be_neighbour(), |own| *found == own));
+            processes.retain(|found| member.map_or(may_be_member(found), |own| *found == own));
         }
 
         // A wrapper script, and whatever else it has started, has the launcher's mark too.

@@ -64,7 +64,7 @@ none_is_late() {
     delay=$((($(date --date "$time" +%s) - first_alert - ${name#fired} * ALERT_INTERVAL + 86400) % 86400))
     ((delay <= limit)) || fail "$name paged after $delay s, and the limit is $limit s"
     worst=$((delay > worst ? delay : worst))
-  done < <(paste <(cut -d ' ' -f 1 "$work/alerts") <(alert_names <"$work/alerts"))
+  done < <(paste <(awk '/groupLabels/ { print $1 }' "$work/alerts") <(alert_names <"$work/alerts"))
   ((worst >= GROUP_WAIT)) || fail "the slowest page took $worst s, so group_wait is not in force"
   echo "the slowest page took $worst s"
 }

@@ -212,9 +212,10 @@ separate_members() {
   move_members
   said 'will join the Alertmanager on machine2'
 
-  # The old port stays closed during the rollback.
+  # The old port stays closed during the rollback. The first member still reaches the second through the tunnel.
   nft 'add table ip between; add chain ip between pass { type filter hook forward priority 0; th dport 9094 drop; }'
-  use_machine 1
+  type_on 1 block:roll-back-members
+  use_machine 2
   type_failing "$(guide_block block:roll-back-members)"
   said 'Check its own --cluster.peer flags, and that the old gossip port is open'
   said 'Nothing was undone'
