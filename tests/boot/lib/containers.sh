@@ -49,7 +49,7 @@ make_images() {
   "start_$engine"
   sed 's/192.0.2.1/receiver/' "$tree/etc/prometheus/alertmanager.yml" >"$tree$PROJECT/alertmanager.yml"
   install -D -t "$tree/root/neighbour/bin" "$(command -v prometheus)" "$(command -v busybox)"
-  for program in grep sed sh wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
+  for program in grep sed sh timeout wget; do ln -s busybox "$tree/root/neighbour/bin/$program"; done
   # shellcheck disable=SC2046 # a list of files
   cp --parents --dereference $(ldd "$tree"/root/neighbour/bin/* 2>/dev/null | grep -o '/lib[^ ]*' | sort -u) "$tree/root/neighbour"
   succeeds sh -c "tar --create --directory /root/neighbour . | $engine import - neighbour"

@@ -460,6 +460,9 @@ opens_api_to_prometheus_only() {
   local request=(curl --silent --fail --max-time 3 "${HOSTS[machine]}:9093/api/v2/silences")
   until_true 30 "${request[@]}" || fail "Prometheus cannot reach machine$machine"
   ! (use_machine $((3 - machine)) && on "${request[@]}") || fail "the API of machine$machine bypasses its firewall"
+  succeeds docker network create prometheus
+  succeeds docker run --rm --network prometheus --entrypoint /bin/sh prom/alertmanager \
+    -c "timeout 5 wget -qO /dev/null http://${HOSTS[machine]}:9093/-/ready"
 }
 
 has_receiver() {
@@ -503,7 +506,7 @@ prepare_docker_host() {
 # ufw denies by default. The reader adds the rules of the network page, and opens the API to Prometheus on this host.
 enable_ufw() {
   add_rules_of_guide ufw
-  succeeds ufw allow from "${HOSTS[machine]%.*}.1" to any port 9093 proto tcp
+  succeeds sh -ec "$(guide_block block:ufw-api | sed "s/192.0.2.10/${HOSTS[machine]%.*}.1/")"
   succeeds ufw --force enable
 }
 
