@@ -124,8 +124,8 @@ impl LocalMember {
         )
     }
 
-    /// Observes the Alertmanager of the caller's network namespace, whose process the caller may not
-    /// inspect: from a sidecar, in the container of `run`, or without root.
+    /// Observes the Alertmanager of the caller's network namespace, whose process the caller may
+    /// not inspect: from a sidecar, in the container of `run`, or without root.
     pub(crate) fn of_hidden(config: Option<&Config>, label: Option<&str>) -> Self {
         let may_be_it = |found: &Process| found.is_hidden() && found.other_container().is_none();
         let candidates = Vec::from_iter(discover::alertmanagers().filter(may_be_it));
@@ -220,8 +220,8 @@ impl LocalMember {
         self.flags.as_ref().map(Flags::peers).unwrap_or_default()
     }
 
-    /// Returns true if `strict` blocks its gossip. It may still list members that it reaches through
-    /// the tunnel.
+    /// Returns true if `strict` blocks its gossip. It may still list members that it reaches
+    /// through the tunnel.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.is_covered_by_strict && !self.has_tls()
     }

@@ -1,4 +1,5 @@
-//! Says what to change so that a service's Alertmanager runs through the launcher. It changes nothing.
+//! Says what to change so that a service's Alertmanager runs through the launcher. It changes
+//! nothing.
 
 use crate::alertmanager::find_member::possible_members;
 use crate::alertmanager::observe::discover::Process;

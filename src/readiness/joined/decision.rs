@@ -138,8 +138,8 @@ impl MemberFacts {
             }
         }
 
-        // During a migration, members suspect each other now and then. The gossip port does not list
-        // a suspect as alive, but the local API does.
+        // During a migration, members suspect each other now and then. The gossip port does not
+        // list a suspect as alive, but the local API does.
         if let Some(first) = facts.responders.first_mut().filter(|_| local.api.is_readable()) {
             first.listed.extend(local.listed.iter().flatten().cloned());
         }

@@ -108,8 +108,8 @@ impl JoinCheck {
         Self { judge: Judge::new(Purpose::BeforeRollback), ..Self::before_move() }
     }
 
-    /// Checks the cluster once, in the network namespace of the interface. `config` must be narrowed
-    /// to this machine, and `time_left` is the time that the command has left.
+    /// Checks the cluster once, in the network namespace of the interface. `config` must be
+    /// narrowed to this machine, and `time_left` is the time that the command has left.
     pub(crate) fn poll(
         &mut self,
         config: &Config,

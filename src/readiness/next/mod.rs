@@ -1,7 +1,8 @@
-//! `wait --ready` and `wait --next`, which judge this machine's member, and need no running hushwire.
+//! `wait --ready` and `wait --next`, which judge this machine's member, and need no running
+//! hushwire.
 //!
-//! The wait follows a restart on the same machine. Only there does the member show its age, whatever
-//! its name, and with TLS too. This file gathers the facts, and [`verdict`] judges them.
+//! The wait follows a restart on the same machine. Only there does the member show its age,
+//! whatever its name, and with TLS too. This file gathers the facts, and [`verdict`] judges them.
 
 mod verdict;
 
@@ -179,8 +180,8 @@ impl<'a> NextCheck<'a> {
         } else if processes.iter().any(has_launcher) {
             processes.retain(has_launcher);
         } else if let Some(config) = tunnel.config {
-            // Without a tunnel here, the file may be left over from `run` or a sidecar, whose member
-            // is in a container.
+            // Without a tunnel here, the file may be left over from `run` or a sidecar, whose
+            // member is in a container.
             let may_be_member =
                 |found: &Process| tunnel.status.is_err() || !found.may_be_neighbour();
             let member = find_member::member(config);

@@ -17,8 +17,8 @@ const NO_CLUSTER_HINT: &str =
 #[derive(Default)]
 pub(super) struct Setup<'a> {
     pub(super) config: Option<&'a Config>,
-    /// True if the member is attached, or may be: its process is hidden, or hushwire runs with it in
-    /// a container.
+    /// True if the member is attached, or may be: its process is hidden, or hushwire runs with it
+    /// in a container.
     pub(super) belongs_on_overlay: bool,
     /// True if the launcher has started the member; `None` if its process is hidden.
     pub(super) has_launcher: Option<bool>,
@@ -78,8 +78,8 @@ pub(super) fn choose_check(
 /// do not answer a ping.
 pub(super) fn judge_outside(local: &LocalMember, unreachable: &Alive) -> Result<String, String> {
     let listed = || local.listed.iter().flatten();
-    // Alertmanager 0.25 can list a killed member for ever, beside its successor. Behind proxies, all
-    // members have the same loopback address.
+    // Alertmanager 0.25 can list a killed member for ever, beside its successor. Behind proxies,
+    // all members have the same loopback address.
     let is_replaced = |(address, _): &&Identity| {
         !address.ip().is_loopback()
             && listed().any(|other| other.0 == *address && !unreachable.contains(other))
