@@ -36,6 +36,13 @@
     - name: Test the cluster
       ansible.builtin.import_tasks: ../shared/tasks/verify.yml
 
+- name: Share the keys, with which the role observes a machine
+  hosts: alertmanager
+  gather_facts: false
+  tasks:
+    - name: Read the keys
+      ansible.builtin.import_role: {name: hushwire, tasks_from: keys}
+
 - name: Mistake the container's machine for one with a service
   hosts: machine2.example.org
   gather_facts: false
