@@ -43,6 +43,9 @@ impl Subject {
     /// The subjects that need no request to an Alertmanager, and can be an error.
     pub(crate) const ADDRESSES_AND_PORTS: &[Self] =
         &[Self::RealAddress, Self::Subnet, Self::UdpPort, Self::TcpPort, Self::GossipPort];
+    /// Those that do not depend on where the member runs.
+    pub(crate) const OF_TUNNEL: &[Self] =
+        &[Self::RealAddress, Self::Subnet, Self::UdpPort, Self::TcpPort];
 }
 
 pub(crate) struct Conflict {

@@ -79,9 +79,9 @@ pub(super) fn attach(
     let config = &host.config;
     let wanted = parse_container(request.target, config)?;
     // The gossip port and a live cluster depend on the container, and are checked below.
-    let subjects = [Subject::RealAddress, Subject::Subnet, Subject::UdpPort, Subject::TcpPort];
     let state_directory = environment.state_directory.as_deref();
-    Proposal::new(config, &config.path, state_directory, &Deployment::Host).refuse(&subjects)?;
+    Proposal::new(config, &config.path, state_directory, &Deployment::Host)
+        .refuse(Subject::OF_TUNNEL)?;
     if !request.force {
         refuse_unusable_socket(&host)?;
     }

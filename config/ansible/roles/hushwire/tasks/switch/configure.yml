@@ -1,8 +1,9 @@
 ---
-# If one machine refuses the file, none gets it.
+# If one machine refuses the file, none gets it. In a switch, the old transport may have the gossip port until stop.yml
+# stops it.
 - name: Check the new configuration on all machines
   ansible.builtin.command:
-    cmd: hushwire check --config /dev/stdin
+    cmd: hushwire check --config /dev/stdin {{ '--json --no-member' if hushwire_switch | bool else '' }}
     stdin: "{{ lookup('ansible.builtin.template', 'hushwire.toml.j2') }}"
   environment:
     # Where hushwire looks for private.key.
