@@ -13,7 +13,7 @@ _hushwire_or_name_endpoint: >-
 # The error of `hushwire check`. Its hint for a taken port names a line of the shared file, which each run overwrites.
 _hushwire_refusal: >-
   {{ _hushwire_check.stderr | default(_hushwire_check.msg, true)
-  | regex_replace('(?s)change\\s+the\\s+port\\s+in\\s+this\\s+machine.*',
+  | regex_replace('(?s)change the port in this machine.*',
   "give this machine another port with hushwire_endpoint in the inventory") }}
 
 # For the steps of playbook.yml and rollback.yml.
