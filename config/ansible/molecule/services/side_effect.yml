@@ -37,14 +37,14 @@
         cmd: |
           coproc { exec ansible-playbook -i {{ ansible_inventory_sources | join(' -i ') }} -e alert_resend_seconds=120 playbook.yml 2>&1; }
           playbook=$COPROC_PID
-          sed '/Pause until Prometheus/q' <&"${COPROC[0]}"
+          sed '/Prometheus has resent the alerts/q' <&"${COPROC[0]}"
           kill -KILL "$playbook"
         chdir: "{{ playbook_dir }}/../.."
         executable: /bin/bash
       delegate_to: localhost
       register: playbook
       changed_when: true
-      failed_when: "'Pause until Prometheus' not in playbook.stdout"
+      failed_when: "'Prometheus has resent the alerts' not in playbook.stdout"
       when: inventory_hostname == 'machine1.example.org'
 
     - name: Read the public key

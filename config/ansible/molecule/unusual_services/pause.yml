@@ -25,5 +25,10 @@
       ansible.builtin.assert:
         that: "'Prometheus has resent the alerts' in run.stdout_lines | select('match', 'TASK') | list | last"
 
+    - name: End the wait that the timeout has left behind
+      ansible.builtin.command: pkill --full '^hushwire wait --next'
+      changed_when: true
+      when: inventory_hostname == 'machine1.example.org'
+
     - name: Test that nothing has reloaded firewalld
       ansible.builtin.import_tasks: ../shared/tasks/not_reloaded.yml
