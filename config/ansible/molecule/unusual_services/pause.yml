@@ -25,6 +25,11 @@
       ansible.builtin.assert:
         that: "'Prometheus has resent the alerts' in run.stdout_lines | select('match', 'TASK') | list | last"
 
+    - name: The member has joined by then
+      ansible.builtin.command: hushwire wait --joined --timeout 60
+      changed_when: false
+      when: inventory_hostname == 'machine1.example.org'
+
     - name: End the wait that the timeout has left behind
       ansible.builtin.command: pkill --full '^hushwire wait --next'
       changed_when: true
