@@ -43,7 +43,7 @@ impl Subject {
     /// The subjects that need no request to an Alertmanager, and can be an error.
     pub(crate) const ADDRESSES_AND_PORTS: &[Self] =
         &[Self::RealAddress, Self::Subnet, Self::UdpPort, Self::TcpPort, Self::GossipPort];
-    /// Those that do not depend on where the member runs.
+    /// The subjects of the tunnel itself. The gossip port belongs to the member, so it is absent.
     pub(crate) const OF_TUNNEL: &[Self] =
         &[Self::RealAddress, Self::Subnet, Self::UdpPort, Self::TcpPort];
 }
