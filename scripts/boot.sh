@@ -129,7 +129,7 @@ collect_packages() {
   cp "target/packages/hushwire-$VERSION-1.$ARCH.rpm" "$run/new.rpm"
   cp target/image/hushwire "$run/"
   for name in "${chosen[@]}"; do
-    [[ $name != *_with_label ]] || collect_newer_alertmanager
+    [[ $name != *_with_@(label|names) ]] || collect_newer_alertmanager
     [[ ${old_version[$name]} == last ]] || continue
     package=$(tests/boot/old-package.sh "$LAST_COMMIT")
     ln -sf "$package" "$run/last.deb"

@@ -5,21 +5,14 @@
 
 use std::fmt;
 
-/// The quick start. It is installed beside the manual, and is not one of its pages.
-pub(crate) const README: &str = "/usr/share/doc/hushwire/README.md";
-
-pub(crate) const DOCKER_MIGRATION_PAGE: Page = Page("docker/migration.md");
-pub(crate) const DOCKER_SETUPS_PAGE: Page = Page("docker/setups.md");
-pub(crate) const HAPROXY_PAGE: Page = Page("migration/haproxy.md");
+pub(crate) const DOCKER_PAGE: Page = Page("docker.md");
 pub(crate) const KUBERNETES_MIGRATION_PAGE: Page = Page("kubernetes/migration.md");
 pub(crate) const KUBERNETES_OPERATIONS_PAGE: Page = Page("kubernetes/operations.md");
-pub(crate) const MIGRATION_PAGE: Page = Page("migration/README.md");
+pub(crate) const MIGRATION_PAGE: Page = Page("migration.md");
 pub(crate) const NETWORK_PAGE: Page = Page("network.md");
-pub(crate) const QUICK_RESTART_PAGE: Page = Page("migration/quick-restart.md");
-pub(crate) const RUN_PAGE: Page = Page("run/README.md");
-pub(crate) const RUN_MIGRATION_PAGE: Page = Page("run/migration.md");
-pub(crate) const RUN_SETUPS_PAGE: Page = Page("run/setups.md");
-pub(crate) const SIDECAR_PAGE: Page = Page("run/sidecar.md");
+pub(crate) const OPERATIONS_PAGE: Page = Page("operations.md");
+pub(crate) const RUN_PAGE: Page = Page("run.md");
+pub(crate) const SETUP_PAGE: Page = Page("setup.md");
 pub(crate) const TROUBLESHOOTING_PAGE: Page = Page("troubleshooting.md");
 
 /// A page of the manual.

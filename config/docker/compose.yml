@@ -1,5 +1,5 @@
 # The stock Alertmanager image on the host's network, started through hushwire's launcher. hushwire runs on the host; see
-# config/docs/docker/README.md. Save your configuration as alertmanager/alertmanager.yml beside this file, and run:
+# config/docs/docker.md. Save your configuration as alertmanager/alertmanager.yml beside this file, and run:
 #
 #   hushwire install-launcher /opt/hushwire   # once
 #   docker compose up --detach

@@ -3,7 +3,7 @@
 # moves it to the new namespace.
 #
 # A start of Docker or a new container of Alertmanager can leave the sidecar stopped, so it needs
-# alertmanager-sidecar.service; see config/docs/run/sidecar.md. Save your configuration as alertmanager/alertmanager.yml
+# alertmanager-sidecar.service; see config/docs/run.md. Save your configuration as alertmanager/alertmanager.yml
 # beside this file.
 #
 # At the first start, Alertmanager's log may say that hushwire.toml cannot be read. That is harmless: the launcher gets its

@@ -1,4 +1,4 @@
-# Alertmanager and hushwire in one container of the stock image; see config/docs/run/README.md.
+# Alertmanager and hushwire in one container of the stock image; see config/docs/run.md.
 # Save this as compose.yml, and your configuration as alertmanager/alertmanager.yml beside it.
 services:
   alertmanager:
@@ -24,7 +24,7 @@ services:
     tmpfs: ["/var/run/wireguard:mode=700"]
     # The host's firewall decides who reaches the API. A published port would bypass it.
     network_mode: host
-    # Rootless Docker and userns-remap need this line instead; see "A network of its own" in config/docs/run/setups.md.
+    # Rootless Docker and userns-remap need this line instead; see "A new member with its own network" in config/docs/run.md.
     #ports: ["51820:51820/udp", "51820:51820/tcp", "9093:9093"]
     volumes:
       # Mount the directory: a single mounted file keeps its old content when git or an editor replaces it.

@@ -97,7 +97,7 @@ pub(super) fn check_port(port: u16) -> Option<Refusal> {
     (is_taken(Ipv4Addr::UNSPECIFIED.into()) || is_taken(Ipv6Addr::UNSPECIFIED.into())).then(|| {
         Refusal::new(
             format!("another program has port {port} on one of this machine's addresses"),
-            "move that listener to another port. If it is the gossip's proxy, take the quick restart",
+            "move that listener to another port. If it is the gossip's proxy, use the quick restart",
         )
     })
 }

@@ -21,7 +21,8 @@ set -Eeuo pipefail
 
 # The underlay's subnet of each booted machine, its first process, and its systemd-nspawn.
 readonly SUBNETS=([1]=192.0.2 [2]=198.51.100 [3]=203.0.113)
-# `attach` and `detach` get this option. With so short a pause, pages may be late, but none may be lost or repeated.
+# `attach`, `detach` and the waits between two restarts get this option. With so short a pause, pages may be late, but
+# none may be lost or repeated.
 readonly SHORT_PAUSE=--alert-resend=1
 leaders=() nspawns=()
 

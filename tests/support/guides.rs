@@ -20,18 +20,26 @@ pub(crate) fn block(name: &str) -> String {
     let mut found = Vec::new();
     for path in guides() {
         let text = fs::read_to_string(&path).expect("cannot read a guide");
-        let mut lines = text.lines();
-        while lines.any(|line| line.trim_start() == mark) {
-            let indent = lines.next().and_then(fence_indent);
-            let indent = indent.unwrap_or_else(|| panic!("no code block follows {mark}"));
-            let code = lines.by_ref().take_while(|line| fence_indent(line).is_none());
-            let code = code.map(|line| line.get(indent..).unwrap_or_default().to_owned() + "\n");
-            found.push(String::from_iter(code));
-        }
+        found.extend(marked_blocks(&text, &mark));
     }
     assert!(found.len() == 1, "the guides have {} blocks named {name}", found.len());
     assert!(!found[0].is_empty(), "{name} is empty");
     found.remove(0)
+}
+
+/// Returns the code block below each line of a page that consists of `mark`.
+#[track_caller]
+pub(crate) fn marked_blocks(page: &str, mark: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut lines = page.lines();
+    while lines.any(|line| line.trim_start() == mark) {
+        let indent = lines.next().and_then(fence_indent);
+        let indent = indent.unwrap_or_else(|| panic!("no code block follows {mark}"));
+        let code = lines.by_ref().take_while(|line| fence_indent(line).is_none());
+        let code = code.map(|line| line.get(indent..).unwrap_or_default().to_owned() + "\n");
+        found.push(String::from_iter(code));
+    }
+    found
 }
 
 /// Returns the paths of the README and of all pages in config/, except the manual pages.

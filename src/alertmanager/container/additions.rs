@@ -7,7 +7,7 @@
 use super::{AlertmanagerContainer, LAUNCHER, LAUNCHER_DIRECTORY, STATE_DIRECTORY, STOP_TIMEOUT};
 use crate::alertmanager::flags::TLS_CONFIG;
 use crate::container::engine::Mount;
-use crate::pages::DOCKER_SETUPS_PAGE;
+use crate::pages::DOCKER_PAGE;
 use crate::text::{flag, shell, wrap};
 
 /// The name that the Compose file gives to a formerly anonymous volume.
@@ -92,7 +92,7 @@ impl<'a> Additions<'a> {
         if self.command.is_none() && !self.container.has_launcher() {
             text += &wrap::lines(&format!(
                 "Its entrypoint is not Alertmanager itself. To add the launcher there, see \"Your own entrypoint\" \
-                 in {DOCKER_SETUPS_PAGE}"
+                 in {DOCKER_PAGE}"
             ));
         }
         if let Some(volume) = self.volume {

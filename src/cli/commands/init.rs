@@ -27,7 +27,7 @@ use crate::config::{
 use crate::control::uapi::fetch_status;
 use crate::deployment::Deployment;
 use crate::overlay;
-use crate::pages::{MIGRATION_PAGE, README};
+use crate::pages::{MIGRATION_PAGE, SETUP_PAGE};
 use crate::setup::conflicts::{Conflict, Proposal, Subject};
 use crate::sys::file::create_readable_directory;
 use crate::text::{shell, wrap};
@@ -211,12 +211,13 @@ pub(super) fn run(
         ))
     })?;
 
+    // The bare binary and the container image come without the manual.
+    let installed = SETUP_PAGE.to_string();
+    let page = if Path::new(&installed).exists() { installed } else { format!("{SETUP_PAGE:#}") };
     let summary = format!(
-        "Wrote the secret key {}, and printed {}'s part of the shared file. The next steps are in {}.",
+        "Wrote the secret key {}, and printed {}'s part of the shared file. The next steps are in {page}.",
         path.display(),
         arguments.name(),
-        // The container image does not include the README.
-        if Path::new(README).exists() { README } else { "hushwire's README" },
     );
     let mut notes = comment(&summary);
     if let Some(service) =

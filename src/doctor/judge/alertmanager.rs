@@ -179,8 +179,8 @@ impl Section<'_> {
             failure
         } else if self.may_be_first_deploy() {
             Check::failed_here(Cause::OpenForFirstDeploy, detail).with_fix(format!(
-                "between the two deploys of a live cluster, this is normal: once all members have had the \
-                 first, {ROLLING_STEP}. Otherwise, {}",
+                "with --migrate=listen, this is normal: once all members have a \
+                 tunnel, {ROLLING_STEP}. Otherwise, {}",
                 self.launcher_fix()
             ))
         } else {

@@ -4,7 +4,7 @@
 use crate::deployment::{Advice, Deployment, Machine};
 use crate::doctor::facts::alertmanager::{ContainerStart, Starter};
 use crate::doctor::facts::host::ContainerId;
-use crate::pages::DOCKER_MIGRATION_PAGE;
+use crate::pages::DOCKER_PAGE;
 use crate::text::shell;
 
 /// The fix on a host whose Alertmanager cannot be found.
@@ -45,6 +45,6 @@ fn container_fix(start: &ContainerStart) -> String {
 pub(super) fn redeploy() -> String {
     format!(
         "put `hushwire exec` into the Compose file, play or script that creates the container, and deploy that \
-         again; see {DOCKER_MIGRATION_PAGE}"
+         again; see \"Switch to the overlay\" in {DOCKER_PAGE}"
     )
 }

@@ -82,7 +82,7 @@ const TABLE: &[Row] = &[
     hides(FIRST_DEPLOYS, &[NotMigrated, StrayMember]),
     Row {
         causes: FIRST_DEPLOYS,
-        effect: Effect::Downgrade("this is normal before the other machine's first deploy"),
+        effect: Effect::Downgrade("this is normal until the other machine starts its tunnel"),
         symptoms: &[Silent, Isolated, NeverConnected, PortUnreachable, TcpRefused, TcpSilent],
         scope: Scope::NeverAnswered,
     },

@@ -13,7 +13,7 @@ mod trouble;
 use std::cmp::Reverse;
 
 use crate::deployment::{Advice, NOT_ROOT_FIX};
-use crate::pages::DOCKER_SETUPS_PAGE;
+use crate::pages::OPERATIONS_PAGE;
 
 /// How much a cause explains. Of two causes for the same failure, the higher one is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -625,7 +625,7 @@ causes! {
         message: "the file mounted at {detail} was replaced on the host, and Alertmanager still sees the old one",
         fix: "a reload, or a command in the running container, still reads the old file. Run `amtool check-config` on \
             the new one, because a typo would keep it from starting, and then restart its container; see \"A single mounted file\" in \
-            {DOCKER_SETUPS_PAGE}",
+            {OPERATIONS_PAGE}",
     }
 
     // Special cases of the causes above. They have their own rows so that the precedence table of
@@ -657,16 +657,16 @@ causes! {
     }
     FirstDeploy = "first_deploy", Identified, "Migration" {
         message: "{detail}",
-        fix: "once all members have had the first deploy, take the next step",
+        fix: "once all members have a tunnel, take the next step",
     }
     ProxiedFirstDeploy = "proxied_first_deploy", Identified, "Migration" {
         message: "{detail}",
-        fix: "once all members have had the first deploy, take the next step",
+        fix: "once all members have a tunnel, take the next step",
     }
     // A sidecar sees only the open port, and not the launcher's options.
     OpenForFirstDeploy = "open_for_first_deploy", Identified, "Open port" {
         message: "{detail}",
-        fix: "once all members have had the first deploy, take the next step",
+        fix: "once all members have a tunnel, take the next step",
     }
 
     // Warnings about what happens at Alertmanager's next start.

@@ -76,7 +76,7 @@ impl Obstacle {
             }
             Self::NotOneCluster { out_of_reach, splits, absence_reasons, is_any_closed } => {
                 let advice = if is_any_closed && !out_of_reach.is_empty() {
-                    Some(format!("a member that listens on one address takes {}", quick_restart()))
+                    Some(format!("a member that listens on one address needs {}", quick_restart()))
                 } else {
                     (!absence_reasons.is_empty()).then(|| ASK_DOCTOR.to_owned())
                 };

@@ -216,8 +216,8 @@ fn each_situation_has_its_outcome() {
                 it.add_live(not_moved(3));
             },
             "not yet: the live member 192.0.2.3:9094 does not answer on the overlay; on machine3, \
-             nothing listens on 10.99.0.3:9094; a member that listens on one address takes the \
-             quick restart; see /usr/share/doc/hushwire/docs/migration/quick-restart.md",
+             nothing listens on 10.99.0.3:9094; a member that listens on one address needs the \
+             quick restart; see \"All at once\" in /usr/share/doc/hushwire/docs/migration.md",
         ),
         (
             |it| {

@@ -5,7 +5,7 @@ use crate::alertmanager::find_member::{Candidate, candidates};
 use crate::alertmanager::local_member::{LocalMember, Trust};
 use crate::config::model::Config;
 use crate::deployment::{Advice, Deployment};
-use crate::pages::{DOCKER_MIGRATION_PAGE, HAPROXY_PAGE, MIGRATION_PAGE, QUICK_RESTART_PAGE};
+use crate::pages::MIGRATION_PAGE;
 use crate::text;
 
 /// How to proceed with a live cluster.
@@ -23,14 +23,14 @@ impl Exception {
     pub(crate) fn advice(self, unit: &str, deployment: &Deployment) -> String {
         let quick = quick_restart();
         match self {
-            Self::Tls => format!("It gossips over TLS, so it takes {quick}"),
+            Self::Tls => format!("It gossips over TLS, so it needs {quick}"),
             Self::Proxy => format!(
                 "It gossips through a proxy, and either listens on loopback or leaves the host's gossip port to \
-                 that proxy. So it takes {quick}"
+                 that proxy. So it needs {quick}"
             ),
             Self::OtherPort(port) => format!(
                 "It gossips on port {port}. In your copy of the configuration, set `port = {port}` in [gossip], \
-                 allow it in [filter], and roll the file out; see {MIGRATION_PAGE}"
+                 allow it in [filter], and roll the file out; see \"Another gossip port\" in {MIGRATION_PAGE}"
             ),
             Self::OneAddress(ip) => {
                 let on_host = format!(
@@ -38,7 +38,7 @@ impl Exception {
                      a container's launcher that option, and run `hushwire wait --next` after each"
                 );
                 format!(
-                    "It listens only on {ip}, where the tunnel does not reach it. So it takes {quick}. For a \
+                    "It listens only on {ip}, where the tunnel does not reach it. So it needs {quick}. For a \
                      rolling restart instead, first {}",
                     Advice::ListenEverywhere.or(deployment, on_host)
                 )
@@ -49,14 +49,14 @@ impl Exception {
 
 /// Names the procedure, and its guide, for members that cannot move by a rolling restart.
 pub(crate) fn quick_restart() -> String {
-    format!("the quick restart; see {QUICK_RESTART_PAGE}")
+    format!("the quick restart; see \"All at once\" in {MIGRATION_PAGE}")
 }
 
 /// Returns the extra advice for a rolling restart of members that gossip through proxies.
 pub(crate) fn proxy_advice() -> String {
     format!(
         "During this rolling restart, keep the proxies on the hosts running until the last member has moved; see \
-         \"Behind HAProxy and socat\" in {HAPROXY_PAGE}"
+         \"Behind HAProxy and socat\" in {MIGRATION_PAGE}"
     )
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn next_step(
         Some(match (process.container(), outside.exception) {
             (Some((_, id)), _) if is_guess => NextStep::Guess(format!(
                 "The Alertmanager in container {id:.12} {finding}. If that is this machine's member, follow \
-                 {DOCKER_MIGRATION_PAGE} instead"
+                 {MIGRATION_PAGE} instead"
             )),
             (_, Some(exception)) => {
                 NextStep::Member(format!("Alertmanager {finding}. {}", exception.advice("UNIT", deployment)))

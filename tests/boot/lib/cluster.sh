@@ -82,3 +82,8 @@ add_own_silence() {
   counts_members 1
   add_silence "of-machine$machine"
 }
+
+# scripts/boot.sh provides it for the steps whose names end in _with_label or _with_names.
+use_newer_alertmanager() {
+  cp "$run/newer-alertmanager" "$tree/usr/bin/prometheus-alertmanager"
+}

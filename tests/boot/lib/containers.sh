@@ -9,6 +9,7 @@ engine=docker
 readonly ALONE="$IMAGE_FLAGS --cluster.listen-address="
 # Where the shipped Compose files expect Alertmanager's configuration, relative to the project.
 readonly AM_CONFIG=alertmanager/alertmanager.yml
+# The reader's own command, from before hushwire.
 readonly DEPLOY_MEMBER='docker compose up --detach --no-deps alertmanager'
 
 start_docker() {
@@ -31,6 +32,7 @@ import_stock_image() {
     printf '%s\n' root:x:0: wheel:x:10:root nobody:x:65534: >"$tree/root/stock/etc/group"
   fi
   install -D "$(command -v busybox)" "$tree/root/stock/bin/sh"
+  install "$tree/usr/bin/amtool" "$tree/root/stock/bin/"
   succeeds sh -ec 'cd /root/stock
     ln -s sh bin/sed
     ln -s sh bin/sleep
@@ -63,7 +65,7 @@ deploy() {
 
 # Saves the machine's alertmanager.yml where the shipped Compose files mount it.
 save_config() {
-  type_in "$(guide_block block:config-directory)"
+  type_block block:config-directory
   install -m 644 "$tree/etc/prometheus/alertmanager.yml" "$tree$PROJECT/$AM_CONFIG"
 }
 
@@ -144,4 +146,9 @@ update_container() {
     curl -sS --fail-with-body --unix-socket /run/docker.sock -H Content-Type:application/json \
       -d "${config%\}}, \"HostConfig\": $host}" "localhost/containers/create?name=$name"
     docker start $name'
+}
+
+# copy_project NUMBER: "Copy a member". This machine gets that machine's project.
+copy_project() {
+  cp --archive "$work/machine$1/tree$PROJECT/." "$tree$PROJECT"
 }

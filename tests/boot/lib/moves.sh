@@ -5,7 +5,7 @@
 # The container that each machine attaches.
 declare -A selectors=([machine1]=monitoring/alertmanager [machine2]=monitoring/alertmanager)
 
-# Steps 1 to 3 for a live cluster, which must leave the old containers as they are.
+# The keys, "Start the tunnels" and their check, which must leave the old containers as they are.
 attach_live_containers() {
   local before
   on_each install_package
@@ -23,7 +23,7 @@ attach_selected() {
 move_project() {
   project '[+ ]' >"$tree$COMPOSE_FILE"
   trial_finds_bad_mount
-  deploy_and_join "$DEPLOY_MEMBER"
+  restart_and_wait
 }
 
 # The trial must fail while the launcher's mount is wrong, pass afterwards, and leave the old container running.
@@ -31,18 +31,45 @@ trial_finds_bad_mount() {
   local before
   before=$(inspect_member)
   sed -i 's#- /opt/hushwire:#- /opt/typo:#' "$tree$COMPOSE_FILE"
-  type_failing "$(guide_block block:quick-restart-trial)"
+  type_failing "$(guide_block block:docker-script-trial)"
   said 'no such file'
   sed -i 's#- /opt/typo:#- /opt/hushwire:#' "$tree$COMPOSE_FILE"
-  type_in "$(guide_block block:quick-restart-trial)"
+  type_block block:docker-script-trial
   said 'alertmanager, version'
   [[ $(inspect_member) == "$before" ]] || fail "the trial has changed the containers: $(on docker ps)"
 }
 
-# deploy_and_join COMMANDS
-deploy_and_join() {
-  type_in "$1"
-  type_in "$(guide_block block:docker-joined)"
+# "Restart the member", and the wait that follows it.
+restart_and_wait() {
+  type_block block:docker-deploy
+  type_block block:wait-next
+}
+
+# The same for a member that has been in no cluster.
+restart_separate_member() {
+  type_block block:docker-deploy
+  type_block block:wait-separate
+}
+
+# changes_single_file FILE COMMAND...: the project mounts that alertmanager.yml itself, and the function restarts the member.
+changes_single_file() {
+  type_in "cp $1 good.yml; sed -i 's/^route:/rout:/' $1"
+  type_failing "$(guide_block block:docker-restart-config)"
+  said 'field rout not found'
+  type_in "sed 's/^receivers: ./&{name: weekend}, /' good.yml >$1; curl -fsS -X POST localhost:9093/-/reload"
+  ! has_receiver weekend || fail 'a reload loads a replaced file after all'
+  type_block block:docker-restart-config
+  "${@:2}"
+  has_receiver weekend || fail 'the restart has not loaded the new file'
+}
+
+has_receiver() {
+  api /api/v2/receivers | grep "\"$1\""
+}
+
+# Imports the backup of the silences.
+import_into_container() {
+  type_in "$(echo "docker compose exec -T alertmanager $(guide_block block:quick-restart-import)" | for_setup)"
 }
 
 # The last member has moved, so no payload may use the gossip port any more.
@@ -58,8 +85,13 @@ check_docker_cluster() {
   test_alert_arrives
 }
 
-# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints, and the guides' restart policy, into the reader's file.
+# merge_printed_lines CONTAINER: lets Compose merge what `attach` prints into the reader's file.
 merge_printed_lines() {
   type_in "hushwire attach $1"
-  sed -n '/^services:/,/^$/p' "$work/said" | sed '2a \    restart: always' >"$tree$PROJECT/compose.override.yml"
+  sed -n '/^services:/,/^$/p' "$work/said" >"$tree$PROJECT/compose.override.yml"
+}
+
+# Prints the reference's trial, which needs no Compose.
+trial_without_compose() {
+  sed -n '/^docker run --rm/,/--version$/p' config/man/hushwire.8.md
 }

@@ -28,7 +28,7 @@ project() {
     echo "$line"
     case $line in
       services:) neighbours ;;
-      '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' 'restart: always' "command: $flags" ;;
+      '  alertmanager:') printf '    %s\n' 'image: prom/alertmanager' "command: $flags" ;;
       '    ports:') printf '      - %s:9093:9093\n' 127.0.0.1 "${HOSTS[machine]}" ;;
       '    volumes:') printf '      - %s\n' ./alertmanager.yml:/etc/alertmanager/alertmanager.yml ${storage:+"$storage"} ;;
     esac

@@ -1,4 +1,4 @@
-# The steps of the migration guide's quick restart, and of its rollback.
+# "All at once" and "Roll back all at once", for every kind of member.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
@@ -16,16 +16,16 @@ member_start() {
 }
 
 attach_without_restart() {
-  type_in "$(guide_block block:quick-restart-attach)"
+  type_block block:quick-restart-attach
 }
 
 detach_without_restart() {
-  type_in "$(guide_block block:quick-restart-detach)"
+  type_block block:quick-restart-detach
 }
 
 # restart_members BLOCK
 restart_members() {
-  restart_in_order "$(guide_block "$1")"
+  restart_in_order "$(host_block "$1")"
 }
 
 # restart_in_order COMMANDS: types them on machine1, and then on all other machines at once. They must fail on machine
@@ -50,12 +50,11 @@ restart_in_order() {
 # Checks the cluster, and waits for strict. From here on, no payload may use the gossip port.
 finish_quick_restart() {
   reset_capture
-  type_on_each block:docker-check
   finish_migration
 }
 
-# there_and_back BLOCK PREPARE RESTORE: starts at the check of the tunnels, and restarts with that block. One function
-# prepares a member for the move, and the other for the rollback.
+# there_and_back BLOCK PREPARE RESTORE [STOP]: restarts with that block. One function prepares a member for the move, and the
+# other for the rollback. The block STOP then stops the package's tunnel.
 there_and_back() {
   type_on_each block:quick-restart-tunnels
   prepare_members "$2"
@@ -67,17 +66,17 @@ there_and_back() {
   prepare_members "$3"
   quick_restart restart_members "$1"
   on_each lists_old_members
+  [[ -z ${4-} ]] || type_on_each "$4"
 }
 
 lists_old_members() {
-  type_in "$(guide_block block:quick-restart-members)"
+  type_block block:quick-restart-members
   (($(grep --count --invert-match '"10\.99\.' "$work/said") == ${#leaders[@]})) || fail "the members are: $(<"$work/said")"
 }
 
-# import_restores_silence BLOCK: no member has saved the silence, and that block brings it back on all.
+# import_restores_silence COMMAND...: no member has saved the silence, and that function brings it back on all.
 import_restores_silence() {
-  type_on_each block:docker-check
   ! keeps_silence earlier || fail 'a member has saved after all'
-  type_in "$(guide_block "$1")"
+  "$@"
   on_each gets_silence earlier
 }

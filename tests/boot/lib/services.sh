@@ -19,13 +19,19 @@ move_members() {
   reset_capture
 }
 
-# refuses_to_move TEXT: step 3 ends at the first machine with this text, and no member has restarted.
+# A member that is in no cluster needs its own wait.
+attach_separate_service() {
+  type_block block:quick-start-attach
+  type_block block:wait-separate
+}
+
+# refuses_to_move TEXT: `attach` ends at the first machine with this text, and no member has restarted.
 refuses_to_move() {
   local before
   before=$(on_each main_pid "$DEBIAN")
   use_machine 1
   type_failing "$(guide_block block:quick-start-attach)"
-  (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "step 3 does not end at a refusal: $(<"$work/said")"
+  (($(grep --count 'Nothing was changed' "$work/said") == 1)) || fail "attach does not end at a refusal: $(<"$work/said")"
   said "$1"
   [[ $(on_each main_pid "$DEBIAN") == "$before" ]] || fail 'a member has restarted'
   on_each succeeds test ! -e "/etc/systemd/hushwire/$DEBIAN.service"
@@ -33,7 +39,7 @@ refuses_to_move() {
 
 # A reader types `doctor` at once, and must see no failure.
 passes_doctor() {
-  type_on_each block:quick-start-doctor
+  type_on_each block:docker-check
   (($(grep --count '✓ its cluster has every' "$work/said") == ${#leaders[@]})) || fail "doctor: $(<"$work/said")"
   ! grep '✗' "$work/said" || fail "doctor: $(<"$work/said")"
 }
@@ -47,6 +53,7 @@ restore_members() {
   type_on_each block:roll-back-members
   (($(grep --count '^restarted' "$work/said") == 2)) || fail "detach: $(<"$work/said")"
   ! grep warning "$work/said" || fail "detach: $(<"$work/said")"
+  type_on_each block:docker-disable
   on_each counts_members 2
 }
 

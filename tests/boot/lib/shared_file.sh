@@ -2,9 +2,14 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# create_keys BLOCK: step 1 of the guides for the package, with that block for machine1.
+# create_keys BLOCK: "Create the keys" and "Save the shared file", with that block for machine1.
 create_keys() {
   create_shared_file "$(guide_block "$1")" "$(guide_block block:init-other)"
+}
+
+# The same for Debian's services that are not a cluster yet.
+create_service_keys() {
+  create_shared_file "$(guide_block block:init-first-container | sed s/65534/prometheus/)" "$(guide_block block:init-other)"
 }
 
 # add_third_machine BLOCK: adds machine3 to the file of the other two, and starts its hushwire with that block.
@@ -45,7 +50,7 @@ roll_out() {
 # save_and_type BLOCK
 save_and_type() {
   copy_shared_file
-  type_in "$(guide_block "$1")"
+  type_block "$1"
 }
 
 copy_shared_file() {

@@ -2,15 +2,15 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
-# strict_comes_on [DOCTOR]: waits until that command says so on every machine.
+# Waits until `doctor` says so on every machine.
 strict_comes_on() {
-  on_each has_strict_soon "${1:-hushwire doctor}"
+  on_each has_strict_soon
 }
 
-# has_strict_soon DOCTOR
 has_strict_soon() {
-  local end=$((SECONDS + 240))
-  until reader_shell "$1" "$work/said" && grep --quiet '`strict` blocks plaintext' "$work/said"; do
+  local end=$((SECONDS + 240)) doctor
+  doctor=$(member_block block:docker-check | grep doctor)
+  until reader_shell "$doctor" "$work/said" && grep --quiet '`strict` blocks plaintext' "$work/said"; do
     ((SECONDS < end)) || fail "strict does not turn itself on: $(<"$work/said")"
     sleep 10
   done

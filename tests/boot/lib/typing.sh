@@ -9,10 +9,15 @@ type_in() {
   reader_shell "$1" "$work/said" || fail "machine$machine: $1: $(<"$work/said")"
 }
 
-# type_on NUMBER BLOCK: types a block of a guide on that machine, which becomes the current one.
+# type_block BLOCK: types a block of a guide on the current machine, adapted to the reader's setup.
+type_block() {
+  type_in "$(member_block "$1")"
+}
+
+# type_on NUMBER BLOCK: types it on that machine, which becomes the current one.
 type_on() {
   use_machine "$1"
-  type_in "$(guide_block "$2")"
+  type_block "$2"
 }
 
 # type_on_each BLOCK: types it on one machine after the other, and keeps the output of all. With $terminal_delay, the reader
@@ -69,9 +74,10 @@ add_sudo_user() {
 for_machine() {
   local commands
   commands=$(with_addresses <<<"$1")
-  [[ $commands != *'hushwire '@(at|de)tach* ]] || ! has_short_pause ||
-    commands=$(sed -E "/--alert-resend/!s/hushwire (at|de)tach /&$SHORT_PAUSE /g" <<<"$commands")
-  "${has_terminal:-false}" || commands=$(sed -E 's/(docker compose (exec|run))( -T)?/\1 -T/' <<<"$commands")
+  [[ $commands != *'hushwire '@(attach|detach|wait)* ]] || ! has_short_pause ||
+    commands=$(sed -E "s/--ready --alert-resend$/--ready $SHORT_PAUSE/
+      /--alert-resend/!s/hushwire (attach|detach|wait --next)/& $SHORT_PAUSE/g" <<<"$commands")
+  "${has_terminal:-false}" || commands=$(sed -E 's/(docker compose (exec|run))( -T)?/\1 -T/g' <<<"$commands")
   [[ $commands != *'docker compose'* ]] || on docker compose version &>/dev/null || commands=${commands//docker compose/docker-compose}
   printf '%s\n' "${commands//docker /$engine }"
 }

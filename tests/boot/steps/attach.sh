@@ -419,7 +419,7 @@ former_cluster() {
   until_true 60 has_two_members || fail 'the former cluster does not form'
   until_true 10 test -s "$work/clear" || fail 'the capture cannot see plaintext'
   refuses 'first run `hushwire attach own.service --migrate listen`' hushwire attach own
-  said docs/migration/quick-restart.md
+  said '"All at once" in /usr/share/doc/hushwire/docs/migration.md'
   listens 192.0.2.2:9094
   succeeds hushwire attach own --migrate listen
   listens '*:9094'

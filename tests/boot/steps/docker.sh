@@ -32,7 +32,6 @@ docker_new_cluster() {
 # is undone.
 docker_upkeep() {
   with_two_machines
-  on_each add_amtool_to_image
   on_each prepare_docker_host
   create_keys block:init-first-container
   type_on_each block:docker-host-network
@@ -57,7 +56,6 @@ docker_upkeep() {
   test_alert_arrives
 
   type_on 2 block:docker-retire
-  type_on 2 block:docker-disable
   use_machine 1
   sed -i --null-data 's/\[\[peer]]\nname = "machine2".*//' "$work/hushwire.toml"
   save_and_type block:reload
@@ -73,21 +71,16 @@ docker_upkeep() {
   succeeds grep earlier /var/lib/docker/volumes/monitoring_alertmanager/_data/silences
 
   type_on 1 block:docker-retire
-  type_on 1 block:docker-disable
 }
 
 # The reader's own file mounts alertmanager.yml as a single file. Docker applies the restart policies whenever it starts, as at
 # a boot.
 host_network_upkeep() {
-  add_amtool_to_image
   with_project_directory
-  type_in "$(guide_block block:docker-host-network)"
+  type_block block:docker-host-network
   single_file <config/docker/compose.yml | deploy
   is_member
-  type_in "sed -i s/here/night-shift/ $AM_CONFIG; curl -fsS -X POST localhost:9093/-/reload"
-  ! has_receiver night-shift || fail 'a reload loads a replaced file after all'
-  type_in "$(guide_block block:docker-restart-config)"
-  has_receiver night-shift || fail 'the restart has not loaded the new file'
+  changes_single_file "$AM_CONFIG" restart_and_wait
   returns_after_sighup
 }
 
@@ -105,7 +98,8 @@ shell_entrypoints() {
   # The trial cannot see a typo in the shell's line, so the wait for the API must.
   use_machine 2
   sed -i 's/--storage.path/--storage.typo/' "$tree$COMPOSE_FILE"
-  type_failing "$(guide_block block:docker-script-deploy)"
+  type_block block:docker-deploy
+  type_failing "$(guide_block block:wait-separate)"
   type_in 'docker compose logs alertmanager'
   said --storage.typo
   sed -i 's/--storage.typo/--storage.path/' "$tree$COMPOSE_FILE"
@@ -133,7 +127,7 @@ docker_live_cluster() {
   use_machine 1
   refuses 'run `hushwire attach docker:alertmanager`' hushwire attach alertmanager
   move_container_unit
-  # This stands for the guide's two minutes. A member that started now might not list the killed one, and would then take
+  # This stands for the rest of the full pause. A member that started now might not list the killed one, and would then take
   # the same turn to page as machine1.
   on_each counts_members 2
   use_machine 2 && move_project_as_printed
@@ -161,14 +155,16 @@ compose_live_cluster() {
   finish_container_migration
   check_docker_cluster
   on_each is_healthy block:healthy-summary
+  changes_single_file alertmanager.yml restart_and_wait
   silences_survive_replacing_all 'docker compose up --detach'
   type_in 'docker compose stop alertmanager; docker system prune --force; docker compose up --detach'
-  type_in "$(guide_block block:docker-joined)"
-  refuses 'First deploy the old file on all machines' hushwire detach docker:monitoring/alertmanager
+  type_block block:docker-joined
+  refuses 'First deploy the old file on one machine at a time' hushwire detach docker:monitoring/alertmanager
   no_payload
 
   turn_strict_off
   on_each restore_project
+  on_each lists_old_members
   on_each type_in "$(guide_block block:docker-detach | sed 's#docker:#&monitoring/#')"
   on_each keeps_gossip_inside
   on_each counts_members 2
@@ -190,13 +186,17 @@ separate_containers() {
   refuses 'nothing listens on' hushwire wait --joined --timeout 5
   set_strict 65534
   roll_out block:reload
+  type_on_each block:quick-restart-tunnels
 
-  use_machine 1 && add_launcher_to_project alertmanager
+  use_machine 1 && add_launcher_to_project
   use_machine 2
-  type_in "$(guide_block block:docker-before-launcher)"
+  type_block block:export-silences
   read_printed_options
-  type_in "$(guide_block block:docker-remove-old)"
+  type_in "$(trial_without_compose)"
+  said 'alertmanager, version'
+  type_block block:docker-remove-old
   run_container "$options" "$words"
+  type_block block:wait-separate
   type_on_each block:docker-check
   on_each gets_silence of-machine1
   on_each gets_silence of-machine2
@@ -207,7 +207,7 @@ separate_containers() {
   use_machine 1 && remove_launcher_from_project
   use_machine 2
   options="--volume $(storage_volume):/alertmanager"
-  type_in "$(guide_block block:docker-remove-old)"
+  type_block block:docker-remove-old
   run_container "$options" "$(separate_container_flags)"
   type_on_each block:docker-detach
   doctor_says 'next start: nothing is attached'
@@ -216,41 +216,59 @@ separate_containers() {
   on_each gets_silence of-machine1
 }
 
-# One Alertmanager with the image's flags and an anonymous volume gets a peer, then a third machine joins, and both go again.
+# One Alertmanager with the image's flags and an anonymous volume pages through a relay in its own project. It gets a peer, then
+# a third machine joins, and both go again.
 growing_cluster() {
   local number
-  with_docker_hosts
+  with_two_machines
+  on_each install_package
+  on_each make_images
   use_machine 1
-  printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
-    '    ports: ["9093:9093"]' >"$tree$COMPOSE_FILE"
-  type_in "$DEPLOY_MEMBER"
+  {
+    printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+      '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]'
+    neighbours | sed -n '/^  receiver:/,$p'
+  } | deploy
   add_own_silence
+  start_prometheus 3
+  on_machine1_alone start_alerts
 
   create_keys block:init-first-container
-  use_machine 1
-  type_in "$(guide_block block:docker-attach | sed s/docker:alertmanager/docker:single/)"
-  type_on 2 block:docker-host-network
-  use_machine 1 && add_launcher_to_project single
-  use_machine 2
-  type_in "$(guide_block block:docker-first-start)"
+  type_on 1 block:docker-attach
+  type_on 2 block:quick-start-start
+  type_on_each block:quick-restart-tunnels
+  use_machine 1 && add_launcher_to_project
+  use_machine 2 && start_copied_member
   type_on_each block:docker-check
-  on_each gets_silence of-machine1
 
   add_machine 3
   prepare_machine
-  prepare_docker_host
-  add_third_machine block:docker-host-network
-  type_in "$(guide_block block:docker-first-start)"
-  type_in "$(guide_block block:docker-check)"
-  gets_silence of-machine1
+  install_package
+  make_images
+  add_third_machine block:docker-attach
+  start_copied_member
   on_each counts_members 3
   type_on_each block:docker-check
+  on_each test_alert_arrives
 
   for number in 2 3; do type_on "$number" block:docker-retire; done
   use_machine 1 && remove_launcher_from_project
-  type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
+  type_block block:docker-detach
   gets_silence of-machine1
-  for number in 2 3; do type_on "$number" block:docker-disable; done
+  on_machine1_alone nothing_is_lost
+}
+
+# on_machine1_alone COMMAND...: runs a function while the other machines have no member.
+on_machine1_alone() {
+  local leaders=([1]="${leaders[1]}")
+  "$@"
+}
+
+start_copied_member() {
+  copy_project 1
+  type_block block:docker-attach
+  type_block block:compose-up
+  gets_silence of-machine1
 }
 
 # A stack that mounts no storage gets the printed lines. Later its volume is deleted, as by `down` and a prune.
@@ -267,18 +285,18 @@ pruned_volume() {
   create_keys block:init-first-container
   type_on 1 block:docker-attach
   type_on 2 block:docker-host-network
-  use_machine 1 && add_launcher_to_project alertmanager
+  use_machine 1 && add_launcher_to_project
   type_in 'docker compose down && docker compose up --detach'
   gets_silence of-machine1
 
   use_machine 2
-  type_in "$(guide_block block:docker-first-start)"
+  type_block block:docker-first-start
   gets_silence of-machine1
 
   use_machine 1
   type_in "docker compose down && docker volume rm $volume && docker compose up --detach"
   [[ $(on docker inspect --format '{{.State.Running}}' neighbour) == true ]] || fail 'the other service does not run'
-  type_in "$(guide_block block:docker-check)"
+  type_block block:docker-check
   gets_silence of-machine1
 }
 
@@ -294,23 +312,23 @@ removed_volume() {
 
   for number in 1 2; do
     use_machine "$number"
-    type_in "$(guide_block block:docker-before-launcher)"
+    type_block block:export-silences
     read_printed_options
     if ((number == 1)); then
       type_in 'docker stop -t 30 alertmanager'
       until_true 60 on sh -c '! docker container inspect alertmanager' || fail 'Docker keeps the container'
     else
-      type_in "$(guide_block block:docker-remove-old)"
+      type_block block:docker-remove-old
     fi
     run_container "$options" "$words"
+    type_block block:wait-separate
   done
   type_on_each block:docker-check
   on_each gets_silence of-machine2
 
   use_machine 1
   ! keeps_silence of-machine1 || fail 'the volume has stayed after all'
-  succeeds docker cp /usr/bin/amtool alertmanager:/bin/
-  type_in "$(guide_block block:docker-import)"
+  type_in "docker exec -i alertmanager $(guide_block block:quick-restart-import)"
   on_each gets_silence of-machine1
 }
 
@@ -321,7 +339,7 @@ container_and_service() {
   sed -i '/^\[filter\]/a strict = [65534, "prometheus"]' "$work/hushwire.toml"
   on_each copy_shared_file
   use_machine 1
-  type_in "$(guide_block block:docker-attach)"
+  type_block block:docker-attach
   own_network_file | deploy
   use_machine 2
   type_in "systemctl enable --now hushwire; hushwire attach $DEBIAN; systemctl enable --now $DEBIAN"
@@ -372,21 +390,22 @@ run_container() {
 
 restore_project() {
   project '[- ]' >"$tree$COMPOSE_FILE"
-  deploy_and_join "$DEPLOY_MEMBER"
+  restart_and_wait
 }
 
 move_project_as_printed() {
   merge_printed_lines docker:monitoring/alertmanager
   said 'Delete the lines that publish port 9094'
   sed -i '/- 9094:9094/d' "$tree$COMPOSE_FILE"
-  deploy_and_join "$DEPLOY_MEMBER"
+  restart_and_wait
 }
 
-# add_launcher_to_project CONTAINER: replaces a running container that has never been in a cluster.
+# Replaces a running container that has never been in a cluster.
 add_launcher_to_project() {
-  type_in "$(guide_block block:docker-before-launcher)"
-  merge_printed_lines "docker:$1"
-  type_in "$(guide_block block:docker-trial)"
+  type_block block:export-silences
+  merge_printed_lines docker:alertmanager
+  passes_trial block:docker-script-trial
+  restart_separate_member
   gets_silence "of-machine$machine"
 }
 
@@ -394,9 +413,9 @@ add_launcher_to_project() {
 add_launcher_to_shell() {
   local before
   before=$(inspect_member)
-  type_in "$(guide_block block:docker-before-launcher)"
-  # The launcher is not mounted yet, so nothing may be deployed.
-  type_failing "$(guide_block block:docker-script-deploy)"
+  type_block block:export-silences
+  # The launcher is not mounted yet, so the trial must fail.
+  type_failing "$(guide_block block:docker-script-trial)"
   said 'no such file'
   merge_printed_lines docker:alertmanager
   said 'Your own entrypoint'
@@ -408,13 +427,14 @@ add_launcher_to_shell() {
 }
 
 deploy_shell() {
-  type_in "$(guide_block block:docker-script-deploy)"
+  restart_separate_member
   has_receiver rendered || fail "machine$machine lacks the configuration that its shell renders"
 }
 
 # The lines for the storage stay.
 remove_launcher_from_project() {
-  type_in "sed -i /hushwire/d compose.override.yml; $(guide_block block:quick-restart-containers)"
+  type_in 'sed -i /hushwire/d compose.override.yml'
+  restart_separate_member
 }
 
 # Sets $options and $words to what `attach` prints for `docker run`: before the image, and after it.
@@ -429,7 +449,8 @@ move_container_unit() {
   read_printed_options
   said 'ends with the container'
   write_container_unit "$options" "$words"
-  deploy_and_join 'systemctl daemon-reload; systemctl restart alertmanager'
+  type_in 'systemctl daemon-reload; systemctl restart alertmanager'
+  type_block block:wait-next
 }
 
 # Afterwards
@@ -439,7 +460,7 @@ config_is_refused() {
   local before
   before=$(inspect_member)
   type_in "cp $AM_CONFIG good.yml; $1"
-  type_failing "$(guide_block block:docker-change-config)"
+  type_failing "$(guide_block block:run-change-config)"
   said "$2"
   [[ $(inspect_member) == "$before" ]] || fail "the member was restarted after $1"
   type_in "mv good.yml $AM_CONFIG"
@@ -450,7 +471,7 @@ replace_receiver() {
   local before
   before=$(inspect_member)
   type_in "sed -i s/pager/night-shift/ $AM_CONFIG"
-  type_in "$(guide_block block:docker-change-config)"
+  type_block block:run-change-config
   has_receiver night-shift || fail 'the reload has not loaded the new file'
   [[ $(inspect_member) == "$before" ]] || fail 'the member was restarted'
 }
@@ -463,10 +484,6 @@ opens_api_to_prometheus_only() {
   succeeds docker network create prometheus
   succeeds docker run --rm --network prometheus --entrypoint /bin/sh prom/alertmanager \
     -c "timeout 5 wget -qO /dev/null http://${HOSTS[machine]}:9093/-/ready"
-}
-
-has_receiver() {
-  api /api/v2/receivers | grep "\"$1\""
 }
 
 # The other member must know of the shutdown long before its probes would fail, and the boot must log no warning.
@@ -503,16 +520,11 @@ prepare_docker_host() {
   save_config
 }
 
-# ufw denies by default. The reader adds the rules of the network page, and opens the API to Prometheus on this host.
+# ufw denies by default. The reader adds the rules of the guide, and opens the API to Prometheus on this host.
 enable_ufw() {
-  add_rules_of_guide ufw
+  succeeds sh -ec "$(guide_block block:ufw-tunnel)"
   succeeds sh -ec "$(guide_block block:ufw-api | sed "s/192.0.2.10/${HOSTS[machine]%.*}.1/")"
   succeeds ufw --force enable
-}
-
-# The official image has amtool. Call this before the image is imported.
-add_amtool_to_image() {
-  install -D -t "$tree/root/stock/bin" "$tree/usr/bin/amtool"
 }
 
 # The neighbours are in a Compose project, and Alertmanager joins its network.

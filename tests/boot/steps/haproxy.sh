@@ -1,4 +1,4 @@
-# Steps that type the migration guide, and config/docs/run, for members whose gossip passes socat, and HAProxy with mutual TLS.
+# Steps that type migration.md for members whose gossip passes socat, and HAProxy with mutual TLS.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
@@ -42,11 +42,11 @@ haproxy_rollback() {
   on_each add_unlink_early
   type_on_each block:haproxy-reload
   on_each write_proxied_project '[- ]'
-  type_on_each block:docker-deploy
+  on_each restart_and_wait
   on_each socat_listens
-  on_each counts_members 2
-  type_on_each block:docker-detach
   on_each lists_old_members
+  type_on_each block:docker-detach
+  on_each counts_members 2
   on_each shares_new_silence
   nothing_is_lost
   plaintext_stayed_inside
@@ -64,7 +64,7 @@ proxy_on_gossip_port() {
   start_alerts
   start_tunnels
   refuses_to_move 'It gossips through a proxy'
-  there_and_back block:quick-restart-proxies prepare_proxied_service restore_proxied_service
+  there_and_back block:quick-restart-proxies prepare_proxied_service restore_proxied_service block:docker-disable
   on_each shares_new_silence
   nothing_is_lost
   plaintext_stayed_inside
@@ -75,7 +75,6 @@ loopback_containers() {
   script_waits=true with_proxied_containers 127.0.0.1
   checks_config_despite_fixed_address
   proxied_containers_move_and_return
-  detach_proxied_containers
 }
 
 # Old and moved members meet through the tunnel here, so they redial overlay addresses after the rollback.
@@ -83,23 +82,21 @@ containers_beside_proxy() {
   proxy_port=9094
   script_waits=true with_proxied_containers 0.0.0.0
   proxied_containers_move_and_return
-  detach_proxied_containers
 }
 
 # Each old script leaves its socket behind at its last stop, as on a busy machine. So do both in the rollback, where the
 # reader forgets unlink-early on machine2.
 run_behind_haproxy() {
-  waits_for_next=true
   edit=edit_proxied_project plan=plan_script_change
-  before_first_deploy=$(guide_block block:run-leave)$'\n'$KILL_LISTENER
+  before_first_deploy=$(guide_block block:haproxy-deploy | head -n 1)$'\n'$KILL_LISTENER
   with_proxied_containers 0.0.0.0
   start_proxied_alerts
   prepare_pod_machines
   on_each first_deploy
   use_machine 1 && restart_container 'docker compose restart alertmanager'
   use_machine 2 && restart_container 'systemctl restart docker'
-  on_each type_pod_block block:run-joined
-  on_each rolling_deploy second
+  on_each type_block block:docker-joined
+  on_each deploy_stage second
   finish_pod_move
 
   undo_second_deploy
@@ -113,7 +110,7 @@ run_behind_haproxy() {
 # HAProxy holds the host's gossip port, and a socat that of the container.
 run_beside_proxy() {
   edit=edit_proxies_too plan=plan_script_change next_step='then a quick restart' proxy_port=9094
-  before_first_deploy=$(guide_block block:run-leave)
+  before_first_deploy=$(guide_block block:haproxy-deploy | head -n 1)
   script_waits=true with_proxied_containers 127.0.0.1
   start_proxied_alerts
   quick_pod_move block:quick-restart-proxied-containers
@@ -132,7 +129,8 @@ unsaved_stop() {
   prepare_members change_proxied_project
   on_each freeze_member
   restart_members block:quick-restart-proxied-containers
-  import_restores_silence block:import-silences
+  type_on_each block:docker-check
+  import_restores_silence import_into_container
 }
 
 # The guide
@@ -150,21 +148,24 @@ both_advise() {
 # The storage belongs to root, as a new volume does, until the copy of the script has run.
 move_proxied() {
   edit_script_and_project
-  type_in "$(guide_block block:haproxy-leave)"
+  type_in "$(guide_block block:haproxy-deploy | head -n 1)"
   succeeds chown root "$(storage_path)"
-  type_in "$(guide_block block:docker-deploy)"
+  type_in "$(guide_block block:haproxy-deploy | tail -n +2)"
   [[ $(on stat --format %u "$(storage_path)") == 65534 ]] || fail 'the script has lost its chown'
 }
 
-# The running container holds the service's fixed address, so the trial cannot use Compose.
+# The running container holds the service's fixed address, so the trial needs that line commented out.
 edit_script_and_project() {
-  type_in "$(guide_block block:haproxy-copy-script)"
+  local override=$tree$PROJECT/compose.override.yml
+  type_block block:haproxy-copy-script
+  said found
   start_script '[+ ]' >"$tree$NEW_SCRIPT"
   write_proxied_project '[+ ]'
   type_failing "$(guide_block block:docker-script-trial)"
   said 'Address already in use'
-  type_in "$(guide_block block:docker-run-trial | sed 's#prom/alertmanager#my-alertmanager#')"
-  said 'alertmanager, version'
+  sed -i 's/ipv4_address/# &/' "$override"
+  passes_trial block:docker-script-trial
+  sed -i 's/# //' "$override"
 }
 
 # start_script MARKS: prints the lines of the guide's diff with these marks.
@@ -202,11 +203,11 @@ write_proxied_project() {
 remove_proxies() {
   use_machine 1
   delete_gossip_sections
-  type_in "$(guide_block block:haproxy-reload)"
+  type_block block:haproxy-reload
   until_true 60 lacks_gossip_proxy || fail 'HAProxy still accepts gossip'
   succeeds curl --silent --show-error --fail 127.0.0.1:8080/-/ready
   use_machine 2
-  type_in "$(guide_block block:haproxy-stop)"
+  type_in 'systemctl disable --now haproxy'
   lacks_gossip_proxy || fail 'HAProxy still runs'
 }
 
@@ -239,23 +240,16 @@ proxied_containers_move_and_return() {
   start_alerts
   attach_proxied_containers
   on_each both_advise 'quick restart' 'rolling restart'
-  there_and_back block:quick-restart-proxied-containers change_proxied_project restore_proxied_project
+  there_and_back block:quick-restart-proxied-containers change_proxied_project restore_proxied_project block:docker-detach
+  on_each socat_listens
+  on_each shares_new_silence
+  nothing_is_lost
+  plaintext_stayed_inside
 }
 
-# The Docker guide avoids Compose for this, and the run guide comments the address out.
 checks_config_despite_fixed_address() {
-  local override=$tree$PROJECT/compose.override.yml check
-  check=$(guide_block block:run-restart-config | sed '/check-config/{s/ &&$//;q}')
-  type_in "! $check"
-  said 'Address already in use'
-
-  type_in "$(guide_block block:docker-restart-config | sed 's#prom/alertmanager#my-alertmanager#; /check-config/{s/ &&$//;q}')"
+  type_in "$(guide_block block:docker-restart-config | sed 's#prom/alertmanager#my-alertmanager#')"
   said SUCCESS
-
-  sed -i 's/ipv4_address/# &/' "$override"
-  type_in "$check"
-  said SUCCESS
-  sed -i 's/# //' "$override"
 }
 
 change_proxied_project() {
@@ -269,14 +263,6 @@ restore_proxied_project() {
   add_unlink_early
   restore_gossip_sections
   cp "$disk/compose.yml" "$tree$COMPOSE_FILE"
-}
-
-detach_proxied_containers() {
-  on_each socat_listens
-  type_on_each block:docker-detach
-  on_each shares_new_silence
-  nothing_is_lost
-  plaintext_stayed_inside
 }
 
 prepare_proxied_service() {
@@ -349,12 +335,12 @@ start_and_wait() {
 # The old script hangs, and Troubleshooting has the symptom and the fix.
 deploy_despite_stale_socket() {
   type_in "$KILL_LISTENER"
-  type_failing "$(guide_block block:run-deploy)"
+  type_failing "$(host_block block:deploy-and-wait)"
   type_in 'docker ps; docker logs alertmanager'
   said ' Up '
   said '"/run/gossip/from-peer-udp" exists'
-  type_pod_block block:delete-stale-socket
-  type_pod_block block:run-deploy
+  type_block block:delete-stale-socket
+  type_in "$(host_block block:deploy-and-wait)"
 }
 
 edit_proxies_too() {
@@ -381,7 +367,7 @@ signals_pass_sudo() {
   before=$(member_name)
   sed -i 's/^receivers: ./&{name: night-shift}, /' "$tree/etc/alertmanager/alertmanager.yml"
   succeeds docker kill --signal HUP alertmanager
-  until_true 60 has_new_receiver || fail 'SIGHUP does not reload Alertmanager'
+  until_true 60 has_receiver night-shift || fail 'SIGHUP does not reload Alertmanager'
   [[ $(member_name) == "$before" ]] || fail 'SIGHUP has restarted Alertmanager'
 
   renewed container_process kill_process "$(member_process pid)" || fail 'Docker does not restart the container after a crash'

@@ -8,16 +8,31 @@ tls_services() {
   with_tls_services
   start_tunnels
   refuses_to_move 'It gossips over TLS'
-  there_and_back block:quick-restart-services prepare_tls_service restore_tls_service
+  there_and_back block:quick-restart-services prepare_tls_service restore_tls_service block:docker-disable
   nothing_is_lost
   underlay_was_encrypted 9094
+}
+
+# The members refuse a known name at a new address, so they lose their names with TLS. Debian 12's Alertmanager lacks that flag.
+services_with_names() {
+  create_certificate "$THREE_HOSTS"
+  with_live_services 2 named_tls_flags use_newer_alertmanager
+  start_tunnels
+  there_and_back block:quick-restart-services prepare_tls_service restore_named_service block:docker-disable
+  api /api/v2/status | grep --quiet '"name":"machine1"' || fail 'the rollback has not restored the names'
+  nothing_is_lost
+}
+
+restore_named_service() {
+  write_flags named_tls_flags
+  detach_without_restart
 }
 
 # The reader needs 10 s from one terminal to the next.
 slow_terminals() {
   with_tls_services
   start_tunnels
-  terminal_delay=10 there_and_back block:quick-restart-services prepare_tls_service restore_tls_service
+  terminal_delay=10 there_and_back block:quick-restart-services prepare_tls_service restore_tls_service block:docker-disable
   nothing_is_lost
 }
 
@@ -25,7 +40,7 @@ one_address() {
   with_live_services 2 one_address_flags
   start_tunnels
   refuses_to_move "listens only on ${HOSTS[1]}"
-  there_and_back block:quick-restart-services attach_without_restart detach_without_restart
+  there_and_back block:quick-restart-services attach_without_restart detach_without_restart block:docker-disable
   use_machine 1
   listens "${HOSTS[1]}:9094"
   nothing_is_lost
@@ -39,15 +54,13 @@ tls_containers() {
   on_each install_package
   create_keys block:init-first
   type_on_each block:docker-attach
-  there_and_back block:quick-restart-containers prepare_tls_project restore_tls_project
-  type_on_each block:docker-detach
+  there_and_back block:quick-restart-containers prepare_tls_project restore_tls_project block:docker-detach
   nothing_is_lost
   underlay_was_encrypted 9094
 }
 
-# config/docs/run sends these members to the quick restart for their second deploy.
+# These members get their tunnels one at a time, and then move all at once.
 run_with_tls() {
-  waits_for_next=true
   next_step='then a quick restart'
   create_certificate "$THREE_HOSTS"
   with_live_members start_tls_project 3
@@ -105,7 +118,8 @@ quick_restart_mishaps() {
   underlay_was_encrypted 9094
 }
 
-# The units kill their members. Without alerts, which would all page again.
+# The units kill their members, so the migration loses the silence, and the rollback's own backup is empty. Without alerts, which
+# would all page again.
 killed_services() {
   with_two_machines
   on_each install_package
@@ -118,7 +132,13 @@ killed_services() {
   prepare_members attach_without_restart
   restart_members block:quick-restart-services
   reset_capture
-  import_restores_silence block:quick-restart-import
+  type_on_each block:docker-check
+
+  turn_strict_off
+  prepare_members detach_without_restart
+  restart_members block:quick-restart-services
+  on_each lists_old_members
+  import_restores_silence type_in "$(guide_block block:quick-restart-import).~1~"
 }
 
 # Members on one address take the rolling restart after `--migrate listen`.
@@ -138,7 +158,7 @@ opened_listeners() {
   nothing_is_lost
 }
 
-# The order is that of the man page.
+# The three rounds of "Without persistent storage".
 tls_three_steps() {
   local option
   expects_plaintext=true
@@ -182,8 +202,6 @@ compose_migration() {
       use_machine "$number"
       migrate_project "$step"
       on_each counts_members 2
-      use_machine "$number"
-      type_in 'hushwire wait --cluster --alert-resend --timeout 300'
     done
   done
   finish_container_migration
@@ -224,16 +242,11 @@ END
 prepare_tls_project() {
   merge_printed_lines docker:alertmanager
   sed -i.old 's/, "9094:9094"//' "$tree$COMPOSE_FILE"
-  if ((machine == 3)); then
-    start_through_shell
-    type_in "$(guide_block block:docker-script-trial)"
-  else
-    type_in "$(guide_block block:quick-restart-trial)"
-  fi
-  said 'alertmanager, version'
+  ((machine != 3)) || start_through_shell
+  passes_trial block:docker-script-trial
 }
 
-# The shell takes a trial's --version as its $0, so the ordinary trial would start a second Alertmanager.
+# The shell takes a trial's --version as its $0, so a trial that kept this entrypoint would start a second Alertmanager.
 start_through_shell() {
   local line='exec /opt/hushwire/hushwire exec --wait=30 -- /bin/alertmanager'
   line+=' --config.file=/etc/prometheus/alertmanager.yml --storage.path=/alertmanager'
@@ -257,7 +270,6 @@ names_firewall() {
 # The old members page once meanwhile. machine1 misses these pages, and can repeat them after its repair, as the guide says.
 restart_fails_on_machine1() {
   type_failing "$(guide_block block:quick-restart-services)"
-  has_not_said ready
   until_true 60 are_paged "$(newest_alert)" || fail 'the old members do not page'
   [[ -z $(pages | uniq --repeated) ]] || fail "the old members have paged twice: $(pages | uniq --repeated | xargs)"
 }
@@ -315,6 +327,11 @@ tls_flags() {
   echo --cluster.tls-config=/etc/prometheus/tls.yml
 }
 
+named_tls_flags() {
+  tls_flags
+  echo "--cluster.peer-name=machine$machine"
+}
+
 open_proxy_flags() {
   echo --cluster.listen-address=0.0.0.0:9094 --cluster.advertise-address=127.0.0.1:8084 --cluster.peer=127.0.0.1:8084
 }
@@ -340,8 +357,8 @@ stop_proxy() {
 # migrate_project STEP: until the last step, the gossip port stays published.
 migrate_project() {
   [[ $1 != last ]] || { move_project && return; }
-  project '[-+ ]' | sed "s/--wait=30,/& --migrate, $1,/" >"$tree$COMPOSE_FILE"
-  type_in "$DEPLOY_MEMBER"
+  project '[-+ ]' | sed "/unless-stopped/d; s/--wait=30,/& --migrate=$1,/" >"$tree$COMPOSE_FILE"
+  restart_and_wait
 }
 
 # The other half of tests/machines/rollout/verdicts.rs. No refusal restarts a member.

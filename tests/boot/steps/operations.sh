@@ -2,12 +2,15 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
+# The bcrypt hash of "password".
+readonly PASSWORD_HASH='$2b$04$J/W6dEYtzi/OBbZxiu79h.vVxoZdXieTrm3AC9huKaa8l/HmI39Be'
+
 # Without alerts, which page twice while a machine rejects a key.
 key_changes() {
   with_two_machines
   on_each install_package
   on_each add_sudo_user
-  create_keys block:init-first-service
+  create_service_keys
   type_on_each block:quick-start-start
   type_on_each block:quick-start-attach
   on_each type_in "systemctl start $DEBIAN"
@@ -67,9 +70,9 @@ lost_machines() {
     prepare_machine
     install_package
     install -m 644 "$work/backup.key" "$tree$PROJECT/private.key"
-    type_in "$(guide_block block:restore-key)"
+    type_block block:restore-key
     add_member
-    type_in "$(guide_block block:docker-check)"
+    type_block block:docker-check
     gets_silence earlier
 
     power_off
@@ -77,6 +80,64 @@ lost_machines() {
     on_each counts_members 2
     type_on_each block:docker-check
   done
+}
+
+# The members page on their own after the uninstall, which must restart neither. Then they return to the overlay.
+uninstalled_services() {
+  with_live_services 2 default_flags
+  start_tunnels
+  move_members
+  finish_migration
+  quick_restart uninstall_and_return
+  passes_doctor
+  stays_encrypted
+}
+
+uninstall_and_return() {
+  local before
+  type_on_each block:detach-service
+  on_each listens ''
+  before=$(on_each main_pid "$DEBIAN")
+  on_each type_in 'apt remove --yes hushwire'
+  [[ $(on_each main_pid "$DEBIAN") == "$before" ]] || fail 'the uninstall has restarted a member'
+  pages_catch_up
+
+  on_each install_package
+  type_on_each block:quick-start-start
+  on_each attach_separate_service
+}
+
+# machine1's API has a password, and its receiver a secret. machine2 gets a copy of that member, and is then retired.
+copied_service() {
+  local file
+  with_two_machines
+  on_each install_package
+  create_service_keys
+  use_machine 1
+  protect_service
+  type_block block:add-service
+
+  use_machine 2
+  for file in "$DEFAULTS" /etc/prometheus/{alertmanager.yml,web.yml,token} /etc/hushwire/api.password; do
+    cp --archive "$work/machine1/tree$file" "$tree$file"
+  done
+  succeeds systemctl enable --now "$DEBIAN"
+  type_block block:add-service
+  type_on_each block:docker-check
+  refuses 401 curl -fsS localhost:9093/api/v2/silences
+  sends_test_page type_in "$(guide_block block:docker-test-alert | sed 's/localhost/sre:password@&/')"
+
+  type_block block:retire-service
+  refuses inactive systemctl is-active "$DEBIAN" hushwire
+}
+
+protect_service() {
+  guide_block block:password-in-alertmanager | sed "s#HASH#$PASSWORD_HASH#" >"$tree/etc/prometheus/web.yml"
+  echo sre:password | install -m 600 /dev/stdin "$tree/etc/hushwire/api.password"
+  type_in 'echo made-up | install -o prometheus -m 600 /dev/stdin /etc/prometheus/token'
+  sed -i 's#{url:#{http_config: {authorization: {credentials_file: token}}, url:#' "$tree/etc/prometheus/alertmanager.yml"
+  echo 'ARGS="--web.config.file=/etc/prometheus/web.yml --cluster.listen-address="' >"$tree$DEFAULTS"
+  succeeds systemctl enable --now "$DEBIAN"
 }
 
 # "Add a machine", from the step that saves the shared file there.
@@ -89,7 +150,7 @@ add_member() {
     start_docker
     save_config
     save_and_type block:docker-host-network
-    type_in "$(guide_block block:docker-first-start)"
+    type_block block:docker-first-start
   fi
 }
 

@@ -23,6 +23,7 @@ attach_loop() {
   (($(grep --count '^the next member may restart' "$work/said") == 3)) || fail "attach: $(<"$work/said")"
   turn_strict_off
   on_each type_in "hushwire detach $DEBIAN --restore $RESEND"
+  type_on_each block:docker-disable
   nothing_is_lost
   none_is_late
 }
@@ -51,7 +52,7 @@ use_default_group_wait() {
 # deploy_and_wait MARKS: see `project`. The command runs in a terminal, and must count down.
 deploy_and_wait() {
   project "$1" >"$tree$COMPOSE_FILE"
-  type_in "$DEPLOY_MEMBER"
+  type_block block:docker-deploy
   type_in_terminal "hushwire wait --next $RESEND"
   said '10 s left'
   said 'the next member may restart'

@@ -8,7 +8,7 @@ host_firewalls() {
   # The guide's rules must override this one.
   succeeds ufw deny 9094
   # The rules come first, or doctor would rightly report the probes that ufw has dropped meanwhile.
-  add_rules_of_guide ufw
+  succeeds sh -ec "$(guide_block block:ufw-tunnel)"
   on ufw --force enable >/dev/null || fail 'ufw does not start'
   host_firewall ufw ufw delete allow in on hush0
   on ufw disable >/dev/null

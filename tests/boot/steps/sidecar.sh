@@ -1,11 +1,10 @@
-# Steps for the sidecar of config/docs/run: its guide, and the change to `hushwire run`.
+# Steps for the sidecar in Compose: its section of run.md, and the change to `hushwire run`.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 has_sidecar=true
 
 sidecar_live_cluster() {
-  waits_for_next=true
   plan=plan_sidecar
   with_live_members start_own_project
   on_each build_hushwire_image
@@ -15,8 +14,9 @@ sidecar_live_cluster() {
   deploys_change
 
   undo=return_to_first_deploy undo_second_deploy
-  type_on_each block:sidecar-remove-unit
-  edit=edit_all_but_sidecar sidecar_commands=block:sidecar-remove on_each deploy_stage old
+  # The project has another Alertmanager as a neighbour.
+  edit=edit_all_but_sidecar sidecar_commands=block:sidecar-remove wait_options='--member docker:monitoring/alertmanager' \
+    on_each deploy_stage old
   has_rolled_back
 }
 
@@ -24,7 +24,8 @@ sidecar_live_cluster() {
 sidecar_new_cluster() {
   with_sidecars "$hushwire"
   on_each pod_is_healthy
-  trial_bypasses_shell block:sidecar-script-trial
+  type_in 'docker compose run --rm launcher'
+  trial_bypasses_shell block:docker-script-trial
   for _ in {1..10}; do
     restart docker
     sidecar_rejoins
@@ -34,7 +35,9 @@ sidecar_new_cluster() {
   restart docker
   sidecar_rejoins
   loads_replaced_config
+  single_file <config/pod/alertmanager-owns.yml >"$tree$COMPOSE_FILE"
   deploy_is_left_alone
+  changes_single_file "$AM_CONFIG" restart_and_wait
   update_container
   sidecar_rejoins
   reload_by_signal
@@ -43,7 +46,7 @@ sidecar_new_cluster() {
   sidecar_rejoins
   # The peer lists each predecessor that could not announce its leave, until it has probed them in turn.
   on_each until_true 600 has_members 2
-  on_each type_pod_block block:run-check
+  on_each type_block block:docker-check
   on_each gets_silence earlier
 
   # The unit leaves a stopped member alone, but Docker's next start brings both containers back.
@@ -52,8 +55,7 @@ sidecar_new_cluster() {
   restart docker
   sidecar_rejoins
 
-  type_pod_block block:sidecar-remove-unit
-  type_pod_block block:sidecar-retire
+  type_in "$(guide_block block:sidecar-remove | sed '$c docker compose rm --force alertmanager')"
   stays_retired
 }
 
@@ -64,7 +66,7 @@ sidecar_to_run() {
   said "$("$work/old/usr/bin/hushwire" --version)"
   has_sidecar=false
   on_each change_to_run
-  on_each type_pod_block block:run-check
+  on_each type_block block:docker-check
   on_each pod_is_healthy
   nothing_is_lost
 }
@@ -82,7 +84,7 @@ with_sidecars() {
 
 install_sidecar_unit() {
   cp config/pod/alertmanager-sidecar.service "$tree$PROJECT/"
-  type_in "$(guide_block block:sidecar-unit)"
+  type_block block:sidecar-unit
 }
 
 # Writes the guide's lines to $disk/change.yml.
@@ -97,9 +99,9 @@ sidecar_services() {
   echo 'volumes: {launcher: {}, hushwire: {}}'
 }
 
-# return_to_first_deploy STAGE: the guide says that the last of these deploys can repeat a page.
+# return_to_first_deploy STAGE: Troubleshooting says that the last of these deploys can repeat a page.
 return_to_first_deploy() {
-  if ((machine < ${#leaders[@]})); then rolling_deploy "$1"; else may_repeat_pages rolling_deploy "$1"; fi
+  if ((machine < ${#leaders[@]})); then deploy_stage "$1"; else may_repeat_pages deploy_stage "$1"; fi
 }
 
 edit_all_but_sidecar() {
@@ -121,20 +123,19 @@ deploys_change() {
   ! grep "$name" "$work/said" || fail 'the old member has not announced its leave'
   [[ $(on docker ps --quiet --filter label=deployed) ]] || fail 'the container was not replaced'
   on test -e "/proc/$before" || fail 'the neighbour was restarted'
-  type_pod_block block:run-check
+  type_block block:docker-check
   rejoins
 }
 
 # With its own network, the shipped file for `run` is that of the sidecar with the guide's changes.
 change_to_run() {
-  type_pod_block block:sidecar-remove-unit
   own_network run.yml >"$tree$COMPOSE_FILE"
   { echo services: && sidecar_services; } >"$tree$PROJECT/compose.override.yml"
   type_between_pages "$(guide_block block:sidecar-remove)"
   rm "$tree$PROJECT/compose.override.yml"
-  type_pod_block block:run-joined
+  type_block block:wait-next
   rejoins
-  member_pages_alone
+  test_alert_arrives
   [[ $(on docker ps --all --quiet | wc -l) == 1 ]] || fail "the sidecar stays: $(on docker ps --all)"
 }
 
@@ -143,7 +144,7 @@ change_to_run() {
 # The unit must not replace the sidecar that the guide's commands start.
 deploy_is_left_alone() {
   local sidecar
-  type_in "$(guide_block block:sidecar-deploy)"
+  type_block block:sidecar-deploy
   sidecar=$(on docker ps --quiet --filter name=hushwire)
   sidecar_rejoins
   until_true 60 on pgrep --full '^docker wait' || fail 'the unit does not watch the sidecar'

@@ -1,16 +1,16 @@
-# Steps that type the guide for machines that have only the binary.
+# Steps that type "On a host" in run.md, for machines that have only the binary.
 # shellcheck shell=bash
 # shellcheck disable=SC2154,SC2034,SC2016 # step.sh and lib/ share variables; single quotes hold text for the booted machine
 
 standalone_cluster() {
   with_two_machines
   on_each prepare_standalone_machine
-  create_standalone_keys
+  create_service_keys
   on_each open_terminal run "$(guide_block block:standalone-run)"
   on_each terminal_shows run 'Alertmanager joins the overlay'
-  type_on_each block:standalone-check
+  type_on_each block:docker-check
   said 'joined: machine1'
-  on_each is_healthy block:standalone-summary
+  on_each is_healthy block:healthy-summary 'hushwire doctor' 's/no risk found/unknown: its restart policy/'
   start_prometheus 2
   start_alerts
   nothing_is_lost
@@ -19,15 +19,16 @@ standalone_cluster() {
   peer_has_seen_leave
   use_machine 1
   press_ctrl_c run
-  type_on_each block:standalone-remove
+  on_each type_in 'hushwire firewall --remove && rm -r /etc/hushwire /var/lib/hushwire /usr/local/bin/hushwire'
   on_each has_nothing_left
 }
 
 standalone_live_cluster() {
   with_live_members start_plain_member
-  create_standalone_keys 's/ --strict prometheus//'
-  on_each open_terminal up "$(guide_block block:standalone-up)"
+  create_keys block:init-first
+  on_each open_terminal up 'hushwire up'
   on_each terminal_shows up 'overlay up'
+  type_on_each block:docker-joined
   on_each restart_through_exec
   strict_comes_on
   reset_capture
@@ -40,21 +41,20 @@ prepare_standalone_machine() {
   succeeds ln /usr/bin/prometheus-alertmanager /usr/local/bin/alertmanager
 }
 
-# create_standalone_keys [SED]
-create_standalone_keys() {
-  create_shared_file "$(guide_block block:standalone-init-first | sed "${1-}")" "$(guide_block block:run-init-other)"
+# old_command [PREFIX]: prints the command that has started the member so far, with that in front of Alertmanager.
+old_command() {
+  echo "$(guide_block block:standalone-run | sed "s/hushwire run --user prometheus --/runuser -u prometheus -- ${1-}/") $(old_cluster_flags)"
 }
 
 start_plain_member() {
   prepare_standalone_machine
-  open_terminal plain "$(guide_block block:standalone-exec | sed 's/hushwire exec -- //') $(old_cluster_flags)"
+  open_terminal plain "$(old_command)"
 }
 
 restart_through_exec() {
-  type_in "$(guide_block block:standalone-check)"
   between_pages press_ctrl_c plain
-  open_terminal exec "$(guide_block block:standalone-exec) $(old_cluster_flags)"
-  type_in "$(guide_block block:standalone-check)"
+  open_terminal exec "$(old_command 'hushwire exec --')"
+  type_block block:wait-next
   rejoins
 }
 
@@ -62,6 +62,7 @@ change_to_run() {
   between_pages press_ctrl_c exec
   press_ctrl_c up
   open_terminal run "$(guide_block block:standalone-run)"
+  type_block block:wait-next
   rejoins
 }
 

@@ -21,8 +21,7 @@ rolling_restart() {
   move_members
   shows block:quick-start-attached
   finish_migration
-  type_on_each block:quick-start-doctor
-  shows block:quick-start-checked
+  on_each is_healthy block:healthy-summary
   expected_warnings="$OPEN_PORT|$MIDWAY" prints_no_warning
   stays_encrypted
 }
@@ -48,7 +47,7 @@ strict_by_itself() {
   nothing_is_lost
 
   sed -i '/^strict/d' "$work/hushwire.toml"
-  roll_out block:reload
+  roll_out block:quick-start-start
   move_members
   finish_migration
   use_machine 2
@@ -73,7 +72,7 @@ quick_start() {
   on_each add_private_address
   on_each succeeds systemctl enable --now "$DEBIAN"
   on_each counts_members 1
-  create_keys block:init-first-service
+  create_service_keys
   terminal_delay=10 type_on_each block:quick-start-start
   type_on_each block:quick-start-attach
   passes_doctor
@@ -230,10 +229,11 @@ separate_services() {
   on_each install_package
   on_each start_service default_flags
   on_each add_own_silence
-  create_keys block:init-first-service
+  create_service_keys
   type_on_each block:quick-start-start
+  type_on_each block:quick-restart-tunnels
   reset_capture
-  type_on_each block:quick-start-attach
+  on_each attach_separate_service
   passes_doctor
   on_each gets_silence of-machine1
   on_each gets_silence of-machine2

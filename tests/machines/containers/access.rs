@@ -73,7 +73,7 @@ fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
     operator.write("compose.yml", &file);
     operator.write("alertmanager/alertmanager.yml", CONFIGURATION);
     operator.type_in(&format!("mkdir secrets state; printf made-up >secrets/token; {files}"));
-    operator.type_in(&block("block:run-deploy"));
+    operator.type_in(&block("block:docker-deploy"));
     add_silence(machine);
     let before = Identity::of(&docker);
 
@@ -82,7 +82,7 @@ fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
     let inspected = operator.type_line(&block("block:run-inspect"));
     operator
         .write("compose.override.yml", &printed_change(&inspected, service.contains("command:")));
-    operator.type_in(&block("block:run-deploy"));
+    operator.type_in(&block("block:docker-deploy"));
     operator.retry("docker compose exec alertmanager hushwire wait");
     operator
         .retry(&format!("{} | grep 'it can write its storage'", block("block:run-doctor").trim()));
@@ -92,7 +92,7 @@ fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
         (&after.uid, &after.groups, &after.command),
         (&before.uid, &before.groups, &before.command)
     );
-    operator.type_in(&block("block:run-test-alert"));
+    operator.type_in(&block("block:docker-test-alert"));
     assert_eq!(token.recv_timeout(seconds(90)).expect("a page"), "Bearer made-up");
 
     // The silence of the old container must be there, and the new one must save it again.

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::docker::Docker;
-use crate::support::guides::block;
 use crate::support::lab::Family;
 use crate::support::machine::Machine;
 use crate::support::tunnel::{Identity, Tunnel, shared_file};
@@ -77,7 +76,9 @@ fn image_makes_a_bare_device() {
 fn image_of_a_release_has_the_names_of_the_recipes() {
     let machine = Machine::new("machine1");
     let docker = Docker::start(&machine, &[]);
-    let command = block("block:sidecar-load-image").replace("x86_64", std::env::consts::ARCH);
+    let page = include_str!("../../../config/docs/operations.md");
+    let row = page.lines().find(|line| line.contains("<!-- row:load-image -->")).expect("the row");
+    let command = row.split('`').nth(1).unwrap().replace("x86_64", std::env::consts::ARCH);
     let packages = concat!("cd '", env!("CARGO_MANIFEST_DIR"), "/target/packages' && ");
     machine.run("sh", &["-ec", &format!("{packages}{command}")]);
     let version = env!("CARGO_PKG_VERSION");

@@ -69,10 +69,10 @@ impl<'lab> Operator<'lab> {
     pub(crate) fn type_in(&mut self, block: &str) -> String {
         let mut output = String::new();
         for command in block.replace("\\\n", " ").replace("&&\n", "&& ").lines() {
-            match command {
-                "systemctl daemon-reload" => {}
-                "systemctl restart hushwire" => self.restart_service(),
-                _ => output += &self.type_line(command),
+            if command == "systemctl restart hushwire" {
+                self.restart_service();
+            } else {
+                output += &self.type_line(command);
             }
         }
         output
@@ -88,7 +88,7 @@ impl<'lab> Operator<'lab> {
     #[track_caller]
     pub(crate) fn create_key(&self) -> String {
         self.machine.run("install", &[static_binary(), "/usr/local/bin/hushwire"]);
-        self.type_line(&block("block:run-init-first"))
+        self.type_line(&block("block:init-first"))
     }
 
     /// Repeats a command until it succeeds.

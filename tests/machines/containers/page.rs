@@ -1,4 +1,4 @@
-//! The commands and files of the Docker guides, as printed. `attach` needs systemd, and
+//! The commands and files of the Docker guide, as printed. `attach` needs systemd, and
 //! is in tests/boot.
 
 use crate::operator::Operator;
@@ -12,6 +12,12 @@ use crate::{Member, assert_has_timers};
 
 const IMAGE: &str = "prom/alertmanager";
 const START: &str = "docker start alertmanager";
+/// What `hushwire attach docker:alertmanager` does on a machine with systemd.
+const ATTACH_BY_HAND: &str = "hushwire install-launcher /opt/hushwire
+echo docker:alertmanager > /etc/hushwire/hushwire.netns
+install -D -m 644 -t /etc/systemd/system/hushwire.service.d \\
+    /usr/share/hushwire/examples/hushwire.service.d/container.conf
+systemctl restart hushwire";
 
 /// Returns the command that creates a container with the launcher.
 fn create(image: &str) -> String {
@@ -57,10 +63,7 @@ fn page_leads_to_a_member_in_a_named_container_of_docker() {
     let member = Member::start(&lab, &identities);
     let mut operator = Operator::with_service(lab.machine(1), &identities);
     let docker = docker(lab.machine(1));
-    operator.type_in(&block("block:docker-by-hand"));
-    let trial =
-        operator.type_in(&(block("block:docker-run-trial").trim_end().to_owned() + " 2>&1"));
-    assert!(trial.contains(", version "), "{trial}");
+    operator.type_in(ATTACH_BY_HAND);
     let commands = create(IMAGE) + START;
     member.sees_joining("docker start", || operator.type_in(&commands));
     member.sees_joining("docker restart", || operator.type_in("docker restart alertmanager"));
@@ -79,7 +82,7 @@ fn page_leads_to_a_member_in_a_named_container_of_podman() {
     let _socket = podman.serve();
     let file = shared_file(&block("block:podman-socket"), &identities);
     operator.write("/etc/hushwire/hushwire.toml", &file);
-    operator.type_in(&block("block:docker-by-hand"));
+    operator.type_in(ATTACH_BY_HAND);
     let commands = create("docker.io/prom/alertmanager") + START;
     let commands = commands.replace("docker ", &format!("{} ", podman.path("podman")));
     member.sees_joining("podman start", || operator.type_in(&commands));

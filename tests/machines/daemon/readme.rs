@@ -82,9 +82,9 @@ fn tunnel_alone_carries_a_ping_and_leaves_nothing() {
     for terminal in &terminals {
         terminal.type_in("./hushwire wait --config hushwire.toml --timeout 60");
     }
-    terminals[0].type_in(&block("block:alone-ping"));
+    terminals[0].type_in("ping -c 3 10.99.0.2");
 
-    // Step 5, pasted before Ctrl-C, must leave the files that the next commands need.
+    // The cleanup, pasted before Ctrl-C, must leave the files that the next commands need.
     terminals[0].type_failing(&block("block:alone-remove"));
     terminals[0].type_in("test -d /var/lib/hushwire && ./hushwire reload --config hushwire.toml");
     let doctor = terminals[0].type_in("cd /; \"$0/hushwire\" doctor || true");

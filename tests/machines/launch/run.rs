@@ -430,7 +430,7 @@ fn first_deploy_fails_only_with_its_next_step_until_something_is_wrong() {
     let said = host.doctor_says("both machines must publish the tunnel's port");
     assert!(said.contains("machine2 ! UDP 192.0.2.2:51820 answers with"), "{said}");
     assert!(said.matches('✗').count() == 1 && !said.contains(" log "), "{said}");
-    assert!(said.contains("✗ it has had the first deploy"), "{said}");
+    assert!(said.contains("✗ it runs with --migrate=listen"), "{said}");
     assert_ends(host.hushwire("doctor", &[]), 1, "Then delete --migrate=listen, on one machine");
     for check in ["--joined", "--tunnels"] {
         assert_eq!(host.hushwire("wait", &[check, "--timeout=1"]).0, Some(1), "{check}");
@@ -457,7 +457,7 @@ fn first_deploy_keeps_the_old_flags_while_a_proxy_has_the_gossip_port() {
         let mut member =
             host.start_with(&["--migrate=listen"], &["--cluster.listen-address=127.0.0.1:9094"]);
         logs(member.process(), "another program has port 9094");
-        host.doctor_says("and then a quick restart, which needs lasting storage");
+        host.doctor_says("and then a quick restart, which needs persistent storage");
     }
 }
 

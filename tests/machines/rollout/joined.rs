@@ -101,7 +101,7 @@ fn live_member_that_the_tunnel_does_not_reach_fails_the_check() {
     members[1].restart(&[old_flags(2), one_address].concat());
     wait_for_refusal(&tunnels[0], "the live member 192.0.2.2:9094 does not answer on the overlay");
     wait_for_refusal(&tunnels[1], "nothing listens on 10.99.0.2:9094");
-    let doctor = doctor_says(&tunnels[1], "So it takes the quick restart");
+    let doctor = doctor_says(&tunnels[1], "So it needs the quick restart");
     assert_says(&doctor, "first run `hushwire attach UNIT --migrate listen`");
 
     members[1].restart(&old_flags(2));

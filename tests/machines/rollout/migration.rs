@@ -20,7 +20,7 @@ use crate::support::lab::{Family, Lab};
 use crate::support::tunnel::{Identity, Tunnel, wait_for_cluster};
 use crate::support::{Scratch, random_text, seconds};
 
-const PAGE: &str = include_str!("../../../config/docs/migration/README.md");
+const PAGE: &str = include_str!("../../../config/docs/migration.md");
 
 /// The options of `hushwire exec` and `hushwire attach` in each step.
 const STEPS: [&[&str]; 3] = [&["--migrate", "listen"], &["--migrate", "advertise"], &[]];

@@ -15,8 +15,7 @@ fn run(directory: &TempDir, script: &str) -> bool {
 
 #[test]
 fn export_of_silences_keeps_the_earlier_ones() {
-    for name in ["block:export-silences", "block:docker-before-launcher", "block:kubernetes-export"]
-    {
+    for name in ["block:export-silences", "block:kubernetes-export"] {
         let directory = TempDir::new().unwrap();
         // `date` prints another time for each export.
         let export = |answer: &str| {

@@ -44,11 +44,13 @@ fn every_block_that_a_test_names_is_in_one_guide() {
 fn every_copy_of_a_block_equals_it() {
     let mut count = 0;
     for path in blocks::guides() {
-        for marked in fs::read_to_string(&path).unwrap().split("<!-- copy of ").skip(1) {
-            let (name, rest) = marked.split_once(" -->").unwrap();
-            let copies = contents(rest, |tag| matches!(tag, Tag::CodeBlock(_)));
-            assert_eq!(copies[0], blocks::block(name), "{}: a copy of {name}", path.display());
-            count += 1;
+        let page = fs::read_to_string(&path).unwrap();
+        for marked in page.split("<!-- copy of ").skip(1) {
+            let (name, _) = marked.split_once(" -->").unwrap();
+            for copy in blocks::marked_blocks(&page, &format!("<!-- copy of {name} -->")) {
+                assert_eq!(copy, blocks::block(name), "{}: a copy of {name}", path.display());
+                count += 1;
+            }
         }
     }
     assert!(count > 0, "no copies found");
@@ -94,7 +96,7 @@ fn diagram_is_that_of_the_demo() {
     assert!(blocks(README, "text").iter().any(is_diagram));
 }
 
-/// Types the `init` commands of the systemd guide, and returns their standard output. Each machine
+/// Types the `init` commands of setup.md, and returns their standard output. Each machine
 /// is a folder of `directory`, and gets all that the two terminals show as its shared file.
 fn create_shared_file(directory: &Path) -> String {
     const FUNCTION: &str = r#"hushwire() { "$0" "$@" --config "$CONFIG"; }"#;
@@ -138,14 +140,6 @@ fn quick_start_creates_the_shown_file() {
     for peer in parse_for_all(&file, Path::new("the quick start")).unwrap().peers {
         assert_eq!((peer.udp_endpoints().count(), peer.tcp_endpoints().count()), (1, 1));
     }
-}
-
-/// The boot test types the guide, and deploys the shipped file.
-#[test]
-fn docker_guide_shows_the_shipped_file() {
-    let lines = include_str!("../../../config/docker/compose.yml").split_inclusive('\n');
-    let shipped: String = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
-    assert_eq!(blocks::block("block:docker-compose-file"), shipped);
 }
 
 /// A single mounted file keeps its old content when it is replaced, and the project's directory

@@ -34,7 +34,7 @@ use crate::health::status::Status;
 use crate::health::strict::TURN_OFF;
 use crate::health::warning::rootless_advice;
 use crate::overlay;
-use crate::pages::{DOCKER_MIGRATION_PAGE, DOCKER_SETUPS_PAGE};
+use crate::pages::{DOCKER_PAGE, MIGRATION_PAGE};
 use crate::readiness::live::{self, advice::proxy_advice, verdict::LiveCluster};
 use crate::setup::conflicts::{Proposal, Subject};
 use crate::setup::container::{Attached, Detached, Host, leaving};
@@ -190,7 +190,7 @@ pub(super) fn suggest_prefix(name: &str, verb: &str, failure: Failure) -> Failur
     if let Some(container) = name.strip_prefix("podman:") {
         let target = shell::quote(format!("{PREFIX}{container}"));
         return Failure::Failed(format!(
-            "{text}\nFor a podman container, run `hushwire {verb} {target}`, and see \"podman\" in {DOCKER_SETUPS_PAGE}"
+            "{text}\nFor a podman container, run `hushwire {verb} {target}`, and see \"podman\" in {DOCKER_PAGE}"
         ));
     }
 
@@ -225,7 +225,7 @@ fn load_host(path: &Path, environment: &Environment) -> Result<Host, Failure> {
     let is_loaded = is_booted() && systemctl(&["daemon-reload"]).is_ok();
     let Some(unit) = is_loaded.then(|| Unit::find(path)).flatten() else {
         return Err(refusal(format_args!(
-            "no systemd service runs hushwire with {}. Install the package, or see \"Without attach\" in {DOCKER_SETUPS_PAGE}",
+            "no systemd service runs hushwire with {}. Install the package, or see \"Without systemd\" in {DOCKER_PAGE}",
             path.display()
         )));
     };
@@ -326,7 +326,7 @@ fn refuse_unsafe_attach(
     if host.config.is_strict() && alertmanagers_inside.iter().any(would_be_cut_off) {
         return Err(refusal(format_args!(
             "container {name} is in a live cluster, and strict would cut it off. First {TURN_OFF}: \
-             see \"Migrate a live cluster\" in {DOCKER_MIGRATION_PAGE}"
+             see {MIGRATION_PAGE}"
         )));
     }
     Ok(())
@@ -563,7 +563,7 @@ fn deploy_order(
         container.flags.as_ref().is_some_and(|flags| flags.gossip_port().is_none());
     let new_cluster = format!(
         "For a new cluster: Once all machines are attached, deploy on one at a time, as in \
-         \"Containers that never formed a cluster\" in {DOCKER_MIGRATION_PAGE}"
+         \"Separate Alertmanagers\" in {MIGRATION_PAGE}"
     );
     match container.process.and_then(|process| live::cluster_of(process, config)) {
         Some(LiveCluster { exception: Some(exception), .. }) => {
