@@ -75,7 +75,7 @@ complete -c hushwire -n "__fish_hushwire_using_subcommand status" -l watch -d 'P
 complete -c hushwire -n "__fish_hushwire_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l peers -d 'The number of peers that must be up' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l member -d 'With --ready or --next: Alertmanager\'s service, or docker:NAME, if several run here' -r
-complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend. --ready and --next fail after 60 s plus --alert-resend' -r
+complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l timeout -d 'Fail after this many seconds, such as 30 or 0.5. With this option, also wait for hushwire to start. Without it, fail at once if no hushwire runs, else after 30 s plus --alert-resend. --ready and --next fail after 60 s plus the time that the member must have run' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l interface -d 'The interface of the running hushwire [default: as configured, else hush0]' -r
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l config -d 'The configuration file [default: /etc/hushwire/hushwire.toml]' -r -F
 complete -c hushwire -n "__fish_hushwire_using_subcommand wait" -l label -d 'With --tunnels, --joined, --cluster or --next: the Alertmanagers\' --cluster.label [default: the local Alertmanager\'s]' -r
