@@ -36,6 +36,8 @@ trial_finds_bad_mount() {
   sed -i 's#- /opt/typo:#- /opt/hushwire:#' "$tree$COMPOSE_FILE"
   type_block block:docker-script-trial
   said 'alertmanager, version'
+  type_in 'docker compose run --rm --no-deps alertmanager --version'
+  said 'alertmanager, version'
   [[ $(inspect_member) == "$before" ]] || fail "the trial has changed the containers: $(on docker ps)"
 }
 

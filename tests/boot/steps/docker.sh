@@ -220,12 +220,13 @@ separate_containers() {
 # a third machine joins, and both go again.
 growing_cluster() {
   local number
+  selectors=([machine1]=single [machine2]=single [machine3]=single)
   with_two_machines
   on_each install_package
   on_each make_images
   use_machine 1
   {
-    printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: alertmanager' \
+    printf '%s\n' services: '  alertmanager:' '    image: prom/alertmanager' '    container_name: single' \
       '    ports: ["9093:9093"]' '    volumes: ["./alertmanager.yml:/etc/alertmanager/alertmanager.yml"]'
     neighbours | sed -n '/^  receiver:/,$p'
   } | deploy
@@ -234,10 +235,10 @@ growing_cluster() {
   on_machine1_alone start_alerts
 
   create_keys block:init-first-container
-  type_on 1 block:docker-attach
+  use_machine 1 && attach_selected
   type_on 2 block:quick-start-start
   type_on_each block:quick-restart-tunnels
-  use_machine 1 && add_launcher_to_project
+  use_machine 1 && add_launcher_to_project single
   use_machine 2 && start_copied_member
   type_on_each block:docker-check
 
@@ -245,7 +246,7 @@ growing_cluster() {
   prepare_machine
   install_package
   make_images
-  add_third_machine block:docker-attach
+  add_third_machine block:quick-start-start
   start_copied_member
   on_each counts_members 3
   type_on_each block:docker-check
@@ -253,7 +254,7 @@ growing_cluster() {
 
   for number in 2 3; do type_on "$number" block:docker-retire; done
   use_machine 1 && remove_launcher_from_project
-  type_block block:docker-detach
+  type_in "$(guide_block block:docker-detach | sed s/docker:alertmanager/docker:single/)"
   gets_silence of-machine1
   on_machine1_alone nothing_is_lost
 }
@@ -266,7 +267,7 @@ on_machine1_alone() {
 
 start_copied_member() {
   copy_project 1
-  type_block block:docker-attach
+  attach_selected
   type_block block:compose-up
   gets_silence of-machine1
 }
@@ -400,10 +401,10 @@ move_project_as_printed() {
   restart_and_wait
 }
 
-# Replaces a running container that has never been in a cluster.
+# add_launcher_to_project [CONTAINER]: replaces a running container that has never been in a cluster.
 add_launcher_to_project() {
   type_block block:export-silences
-  merge_printed_lines docker:alertmanager
+  merge_printed_lines "docker:${1:-alertmanager}"
   passes_trial block:docker-script-trial
   restart_separate_member
   gets_silence "of-machine$machine"

@@ -140,7 +140,7 @@ protect_service() {
   succeeds systemctl enable --now "$DEBIAN"
 }
 
-# "Add a machine", from the step that saves the shared file there.
+# Saves the shared file, and starts a member on this machine. Each of the two is the only one of its kind, so there is none to copy.
 add_member() {
   if ((machine == 1)); then
     save_and_type block:add-service
