@@ -166,7 +166,7 @@ impl Warmup {
 
         let time_left = self.resend_interval.as_secs_f64() - age.seconds;
         if time_left > 0.0 {
-            let state = format!("needs another {} s for Prometheus to resend", time_left.ceil());
+            let state = format!("needs another {} s to get its alerts again", time_left.ceil());
             return Some(Pending::new(subject, &state, time_left));
         }
         None
@@ -258,11 +258,11 @@ mod tests {
     #[test]
     fn resend_counts_from_the_start_or_else_from_the_first_poll() {
         let warmup = &mut Warmup::new(Duration::from_mins(1));
-        assert_eq!(poll(warmup, 20.5, ULID, None), "needs another 40 s for Prometheus to resend");
+        assert_eq!(poll(warmup, 20.5, ULID, None), "needs another 40 s to get its alerts again");
         assert_eq!(poll(warmup, 61.0, ULID, None), "");
         assert_eq!(
             poll(warmup, 100.0, "pod-0", None),
-            "needs another 60 s for Prometheus to resend"
+            "needs another 60 s to get its alerts again"
         );
         assert_eq!(poll(warmup, 161.0, "pod-0", None), "");
     }
@@ -272,7 +272,7 @@ mod tests {
         let warmup = &mut Warmup::new(Duration::from_mins(1));
         poll(warmup, 30.0, ULID, Some(ApiState::Silent));
         let pending = poll(warmup, 70.5, ULID, Some(ApiState::Ready));
-        assert_eq!(pending, "needs another 20 s for Prometheus to resend");
+        assert_eq!(pending, "needs another 20 s to get its alerts again");
     }
 
     #[test]

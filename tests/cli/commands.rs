@@ -247,7 +247,9 @@ fn init_writes_a_key_and_prints_a_peer_block() {
             text(&public_key.stdout).trim()
         )
     );
-    assert!(text(&output.stderr).contains(&key_file) && text(&output.stderr).contains("docs/setup.md"));
+    assert!(
+        text(&output.stderr).contains(&key_file) && text(&output.stderr).contains("docs/setup.md")
+    );
     assert!(
         !text(&output.stderr).contains(text(&key).trim()),
         "init must not print the private key"

@@ -86,8 +86,11 @@ fn restart_policy(container: &OwnedContainer) -> Option<Check> {
         details.name(),
         text::list(problems)
     );
-    let deploy =
-        format!("and deploy it again, one machine at a time:\n    {}", lines.join("\n    "));
+    let deploy = format!(
+        "and deploy it again, one machine at a time. During a migration, do that only when \
+        you move this member:\n    {}",
+        lines.join("\n    ")
+    );
     let warning = Check::warning(Cause::NotRestarted, &message)
         .with_risk(format!("its container can stay down after {event}"));
     Some(if is_compose {
@@ -132,7 +135,7 @@ mod tests {
             .says("after a crash or a reboot");
         with("on-failure", "SIGTERM")
             .warns(Cause::NotRestarted, "has the restart policy on-failure");
-        with("always", "").warns(Cause::NotRestarted, "time:\n    stop_signal: SIGTERM\n(");
+        with("always", "").warns(Cause::NotRestarted, "member:\n    stop_signal: SIGTERM\n(");
         with("no", "").warns(Cause::NotRestarted, "has no restart policy and no stop signal");
     }
 
@@ -152,9 +155,9 @@ mod tests {
             let risk = "its container can stay down after a crash that follows a reload by SIGHUP";
             assert_eq!(summary.next_start.split(';').next(), Some(risk));
         };
-        with("always", "", compose(), "time:\n    stop_signal: SIGTERM\n(");
-        with("unless-stopped", "SIGTERM", compose(), "time:\n    restart: always\n(");
-        with("unless-stopped", "SIGTERM", json!({}), "time:\n    --restart always\n(");
+        with("always", "", compose(), "member:\n    stop_signal: SIGTERM\n(");
+        with("unless-stopped", "SIGTERM", compose(), "member:\n    restart: always\n(");
+        with("unless-stopped", "SIGTERM", json!({}), "member:\n    --restart always\n(");
         container("on-failure", "SIGTERM", compose(), oneshot()).passes("");
         container("always", "SIGTERM", compose(), oneshot()).passes("").omits("stop signal");
     }

@@ -50,7 +50,7 @@ fn pause_is_the_default_and_is_announced() {
 
     let output = wait(lab.machine(1), &[], &["--next", "--timeout=1"]);
     assert_fails(&output, "waiting: Alertmanager needs another");
-    assert_fails(&output, "s for Prometheus to resend Restart no other member yet.");
+    assert_fails(&output, "s to get its alerts again Restart no other member yet.");
 }
 
 #[test]
