@@ -3,7 +3,8 @@
 #
 # Helm replaces lists. If your values set one of these lists too, join them.
 # If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
-# The chart's own probe would kill the waiting launcher within 30 s.
+# The chart's own probe would kill the waiting launcher within 30 s. A liveness or startup probe of your own needs the
+# same delay. If alertmanager is not on the image's PATH, give its full path.
 command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
 livenessProbe:
   initialDelaySeconds: 70
@@ -13,6 +14,7 @@ extraArgs:
 podLabels:
   hushwire: member
 podAnnotations:
+  # If you set one of these annotations too, join the two values.
   # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
   traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
   traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
@@ -22,6 +24,7 @@ podAnnotations:
   cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
 extraInitContainers:
   - name: hushwire-launcher
+    # The image has one architecture, so a mixed cluster needs a nodeSelector for kubernetes.io/arch.
     image: &image "" # such as registry.example.org/hushwire:0.23.0
     args: [install-launcher, /opt/hushwire]
     resources: &resources

@@ -16,6 +16,7 @@ spec:
     labels:
       hushwire: member
     annotations:
+      # If you set one of these annotations too, join the two values.
       # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
       traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
       traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
@@ -25,7 +26,8 @@ spec:
       cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
   initContainers:
     - name: hushwire-launcher
-      # The API server refuses this list, but would accept an empty string.
+      # Replace [] with your image. The API server refuses this list, but would accept an empty string.
+      # The image has one architecture, so a mixed cluster needs a nodeSelector for kubernetes.io/arch.
       image: &image [] # such as registry.example.org/hushwire:0.23.0
       args: [install-launcher, /opt/hushwire]
       resources: &resources
@@ -44,7 +46,8 @@ spec:
     # The operator merges this into its own container, and keeps its args.
     - name: alertmanager
       # If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
-      # The operator's liveness probe allows 90 s.
+      # The operator's liveness probe allows 90 s. A liveness or startup probe of your own needs
+      # initialDelaySeconds: 70. If alertmanager is not on the image's PATH, give its full path.
       command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
     # An ordinary container, so that Alertmanager never waits for it.
     - name: hushwire

@@ -2,6 +2,8 @@
 # every `helm upgrade`, before your own values. Below an umbrella chart, indent all of it under the stack's name.
 #
 # Helm replaces lists. If your values set containers, initContainers, volumes or volumeMounts, move those entries here.
+# Settings for the container alertmanager go into its existing entry. If you pass the files in the other order, Helm
+# silently drops your lists. Your own additionalConfig can stay, but `additionalConfig: null` removes the guard below.
 alertmanager:
   alertmanagerSpec:
     # One for each endpoint. A single replica has no pod to ask for its silences. Your own values override this.
@@ -10,6 +12,7 @@ alertmanager:
       labels:
         hushwire: member
       annotations:
+        # If you set one of these annotations too, join the two values.
         # A service mesh must not redirect gossip or the TCP fallback. If your endpoints have other ports, add them.
         traffic.sidecar.istio.io/excludeInboundPorts: "9094,51820"
         traffic.sidecar.istio.io/excludeOutboundPorts: "9094,51820"
@@ -19,6 +22,7 @@ alertmanager:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: hushwire-tun,hushwire-launcher,hushwire-state,hushwire-run
     initContainers:
       - name: hushwire-launcher
+        # The image has one architecture, so a mixed cluster needs a nodeSelector for kubernetes.io/arch.
         image: &image "" # such as registry.example.org/hushwire:0.23.0
         args: [install-launcher, /opt/hushwire]
         resources: &resources
@@ -37,7 +41,8 @@ alertmanager:
       # The operator merges this into its own container, and keeps its args.
       - name: alertmanager
         # If the sidecar is late or lacks its key, Alertmanager starts alone after --wait seconds, and joins later.
-        # The operator's liveness probe allows 90 s.
+        # The operator's liveness probe allows 90 s. A liveness or startup probe of your own needs
+        # initialDelaySeconds: 70. If alertmanager is not on the image's PATH, give its full path.
         command: [/opt/hushwire/hushwire, exec, --wait=60, --replace-peer-name, --, alertmanager]
       # An ordinary container, so that Alertmanager never waits for it.
       - name: hushwire

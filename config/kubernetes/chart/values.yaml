@@ -30,6 +30,7 @@ extraConfig: ""
 service:
   # ClusterIP within one cluster. NodePort or LoadBalancer if other sites connect; the ports are those of the endpoints.
   type: ClusterIP
+  # Helm 3's --force removes any annotation that you have added by hand, so list yours here.
   annotations: {}
   # More annotations for single Services, by peer name, such as a fixed address or a DNS name.
   peerAnnotations: {}
@@ -84,7 +85,7 @@ dashboard:
   labels:
     grafana_dashboard: "1"
 
-# `helm test` asks each Alertmanager for its members, by HTTP without a password.
+# `helm test` asks each Alertmanager for its members, by HTTP without a password. Its pod has no pull secret.
 test:
   image: busybox:1.37
   routePrefix: ""

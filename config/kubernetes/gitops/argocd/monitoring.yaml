@@ -17,7 +17,7 @@ spec:
       targetRevision: STACK_VERSION
       helm:
         valueFiles:
-          # Add this file, before your own values.
+          # Add this file, before your own values. Do not paste it into an app-of-apps chart, which would evaluate its guard.
           - $values/hushwire/hushwire-sidecar.yaml
           - $values/my-values.yaml
         # Add the same peers as in hushwire's Application. With several sites, the guard then checks the site label.
