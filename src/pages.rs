@@ -6,8 +6,8 @@
 use std::fmt;
 
 pub(crate) const DOCKER_PAGE: Page = Page("docker.md");
-pub(crate) const KUBERNETES_MIGRATION_PAGE: Page = Page("kubernetes/migration.md");
 pub(crate) const KUBERNETES_OPERATIONS_PAGE: Page = Page("kubernetes/operations.md");
+pub(crate) const KUBERNETES_SETUPS_PAGE: Page = Page("kubernetes/setups.md");
 pub(crate) const MIGRATION_PAGE: Page = Page("migration.md");
 pub(crate) const NETWORK_PAGE: Page = Page("network.md");
 pub(crate) const OPERATIONS_PAGE: Page = Page("operations.md");

@@ -1,5 +1,5 @@
 # Values for kube-prometheus-stack: Prometheus also sends to the other sites' members. Any member may then page for any site, so
-# all need the same routes and receivers first. config/docs/kubernetes/sites.md has the steps.
+# all need the same routes and receivers first. config/docs/kubernetes/operations.md has the steps.
 #
 # Helm replaces lists. If your values set one of these two lists, edit yours instead of passing this file.
 prometheus:

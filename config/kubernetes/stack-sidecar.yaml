@@ -164,7 +164,7 @@ alertmanager:
           {{- /* A volume that this upgrade adds is empty. */}}
           {{- $hasVolume := and ($spec.storage).volumeClaimTemplate $set.spec.volumeClaimTemplates }}
           {{- if and $cause (not $hasVolume) (not (.Values.hushwire).exported) }}
-            {{- fail (printf "\nthis would lose all silences\nThe pods have no volume, and %s.\nExport the silences, and add --set hushwire.exported=true. For other ways,\nsee config/docs/kubernetes/migration.md" $cause) }}
+            {{- fail (printf "\nthis would lose all silences\nThe pods have no volume, and %s.\nExport the silences, and add --set hushwire.exported=true. For other ways,\nsee config/docs/kubernetes/setups.md" $cause) }}
           {{- end }}
         {{- end }}
 

@@ -25,7 +25,7 @@ done
 
 main() {
   prepare
-  on_nodes step 'the chart cannot be installed before the stack' at spare chart_needs_crds
+  on_nodes step 'the chart cannot be installed before the stack' apart spare chart_needs_crds
   in_background live_stack live stored
   in_background spare_stacks spare
   in_background later_sites west east
@@ -39,7 +39,7 @@ main() {
   step 'a 40 kB silence crosses' large_silence
 
   step 'each Prometheus fires alerts for its own site' fire own
-  step 'the checks of the guide pass' until_true checks
+  step 'the checks of the guide pass' all_checks
   step 'the runbooks reach status and doctor in a pod' until_true runbook block:runbook-pod-doctor
   step 'the chart refuses invalid values' invalid_values
   step 'each values file gives the admission hook its sidecar' admission_hook
@@ -52,36 +52,36 @@ main() {
   step 'the Services ask Argo CD for a server-side apply' server_side_annotation
   step 'the PodMonitor scrapes Alertmanager only on request' alertmanager_port
   step 'each name gets a dashboard of its own' dashboards_are_distinct
-  step "migrating a live cluster of the community's chart" at solo migration
-  step 'its uninstall keeps the silences' at solo uninstall
-  step "the community's chart is installed without keys" at solo start_without_keys
+  step "migrating a live cluster of the community's chart" apart solo migration
+  step 'its uninstall keeps the silences' apart solo uninstall
+  step "the community's chart is installed without keys" apart solo start_without_keys
   step "each site's alerts are paged once" first_pages
-  step 'each site gets its own clone' create_clones
-  step 'the chart and init-site refuse to lock a site out' in_clone west lockouts
-  step 'the guard requires the site label' in_clone west site_label
-  step 'key rotation at the second site, and a rollback across it' in_clone east key_rotation
+  step "the guides' network policies fit the pods" network_policies
+  step 'the chart and init-site refuse to lock a site out' lockouts
+  step 'the guard requires the site label' site_label
+  step 'key rotation at the second site, which stops at the wrong one, and a rollback across it' at east key_rotation
   step 'a broken ConfigMap in running pods' broken_while_running
   step 'the optional objects of the chart' optional_objects
   step 'no page is repeated by the next flush' no_repeats
 
-  step 'the second site gets a third replica' in_clone east scale_up
-  step 'the replica is removed' in_clone east scale_down
-  step "the first site's launcher gets a shorter wait" shorten_wait
+  step 'the second site gets a third replica' at east scale_up
+  step 'the replica is removed' at east scale_down
+  step 'the launchers get a shorter wait' shorten_wait
 
   step 'the sites get the same routes, with a receiver for each' same_routes
   step 'each Prometheus sends to all members' send_to_all
   step 'each Prometheus fires alerts for all members' fire all
-  step "the community's chart has outlasted its liveness probe, and joins" at solo community_chart_joins
-  step 'a second Alertmanager in its namespace' at solo second_alertmanager
-  step "a Service's ports change" at solo service_ports "$PATH" "$PATH"
-  on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" at solo service_ports_with_helm_3
+  step "the community's chart has outlasted its liveness probe, and joins" apart solo community_chart_joins
+  step 'a second Alertmanager in its namespace' apart solo second_alertmanager
+  step "a Service's ports change" apart solo service_ports "$PATH" "$PATH"
+  on_nodes step "a Service's ports change with Helm 3, and from Helm 3 to 4" apart solo service_ports_with_helm_3
   step "each site's alerts reach all members, and its receiver once" all_members_page_once
 
   # The cut would hit that pair too, and the next series needs its node ports.
   step 'meanwhile, another pair of sites' join later_sites
   in_background cluster_and_vm single
   in_background held_rollouts held ordered
-  step 'the plain manifest is applied without keys' at solo start_plain_manifest
+  step 'the plain manifest is applied without keys' apart solo start_plain_manifest
   on_nodes step 'the sites are cut apart' cut_sites
   step 'an invalid and a missing key' fault break_keys
   step "the other site's Secret" foreign_secret
@@ -90,7 +90,7 @@ main() {
   step 'a missing ConfigMap' fault k delete configmap hushwire
   on_nodes step 'the sidecar is killed' sidecar_killed
   on_nodes step 'the runbooks show its state and its logs' runbooks
-  step 'the plain manifest gets its keys' at solo plain_manifest
+  step 'the plain manifest gets its keys' apart solo plain_manifest
   on_nodes step 'our rule pages for the cut, and the sites rejoin' cut_is_paged
 
   step 'the sites stop sending to all members, and close their APIs' stop_sending_to_all
@@ -150,7 +150,6 @@ held_rollouts() {
 spare_stacks() {
   step 'a new stack' at spare new_stack
   step 'its launcher finds Alertmanager without a PATH' at spare launcher_without_path
-  step "the guides' network policies fit its pods" at spare network_policies
   step 'the guard' at spare guard
   on_nodes step 'the guard, with Helm 3' at spare with_helm_3 guard
   step 'a rollout with late sidecars keeps the silence' at spare late_sidecars
@@ -170,7 +169,7 @@ spare_stacks() {
 later_sites() {
   on_nodes step 'two more namespaces' another_pair
   with_history step 'one cluster by the guide of the last release' cluster_of_last_release
-  with_history step "the upgrade to the new image, with the last release's values" upgrade_with_old_values
+  with_history step "the upgrade to the new image, with the last release's values and commands" upgrade_with_old_values
   with_history step 'the downgrade, with the same values' downgrade_to_last_release
   with_history step 'the upgrade with the new values' upgrade_from_last_release
   with_history step 'the downgrade, which removes the probe with the image' downgrade_to_last_release
@@ -197,7 +196,7 @@ more_replicas() {
   on_nodes step 'it gets our alerts without the operator, and keeps its own' at lone alerts_without_operator
   on_nodes step 'it gets our alerts with the prometheus chart, and keeps its own' at lone alerts_with_prometheus_chart
   on_nodes step 'it gets our alerts with the operator' at lone alerts_with_operator
-  on_nodes step 'a failed wait for a new peer stops the upgrade' at lone failed_wait_stops_upgrade
+  on_nodes step 'the wait for the sidecars fails if the chart lacks a peer' at lone wait_misses_peer
   on_nodes step 'from one replica to three, no page is lost, and the silence stays' at lone three_replicas
   on_nodes step "hushwire's silences end without a shell" at lone silences_end_without_shell
   on_nodes step 'a replica without a key holds the rollout, and is paged by both recipes' at lone replica_without_key

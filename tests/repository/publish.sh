@@ -298,9 +298,9 @@ image_of_the_kubernetes_page_runs() {
   local commands
   mkdir bin
   ln -s "$(command -v podman)" bin/docker
-  commands=$(guide_block block:kubernetes-image | sed "s#registry.example.org/monitoring#$HOST:5000/own#")
   # This machine keeps its own /usr/local/bin.
-  commands+=$'\n'$(guide_block block:kubernetes-binary | sed "s#^sudo ##; s#/usr/local/bin#$work/bin#")
+  commands=$(guide_block block:kubernetes-image |
+    sed "s#registry.example.org/monitoring#$HOST:5000/own#; s#^sudo ##; s#/usr/local/bin#$work/bin#")
   (cd tree && ARCH=$(uname -m) BINARIES=$work/binaries PATH=$work/bin:$PATH bash -ec "$commands; hushwire --version") >built 2>&1 ||
     fail "$(<built)"
   equal "$(tail -n 1 built)" "hushwire $VERSION"

@@ -1,6 +1,6 @@
-# Two Alertmanagers with hushwire in one Kubernetes cluster, without Helm. config/docs/kubernetes/README.md has the
-# requirements, and the setup for several clusters. Do not add hostNetwork, which splits the cluster. hostUsers: false
-# needs the device plugin.
+# Two Alertmanagers with hushwire in one Kubernetes cluster, without Helm. config/docs/kubernetes/setups.md has the
+# requirements, and README.md there has the setup for several clusters. Do not add hostNetwork, which splits the cluster.
+# hostUsers: false needs the device plugin.
 #
 # Make a key for each pod with `hushwire genkey`, and put it into the Secret. Put its public key, from
 # `hushwire pubkey`, into the ConfigMap. Set the image, then `kubectl apply -f alertmanager.yaml`.

@@ -21,7 +21,7 @@ use super::sibling::{Sibling, TIMEOUT, state_of};
 use crate::alertmanager::memberlist::{self, State};
 use crate::alertmanager::observe::api::{self, Api};
 use crate::launcher::log::{log, warn};
-use crate::pages::KUBERNETES_MIGRATION_PAGE;
+use crate::pages::KUBERNETES_SETUPS_PAGE;
 use crate::sys::parallel;
 
 /// How often to try the API of a member that is starting. Once it answers, the pod may become
@@ -74,7 +74,7 @@ pub(crate) fn give(plan: &Plan, may_stop: impl FnOnce()) -> Result<(), String> {
 fn warn_of_loss(problem: &str) {
     warn(&format!(
         "{problem}; if they are missing, see \"Export and import the silences\" in \
-         {KUBERNETES_MIGRATION_PAGE:#}"
+         {KUBERNETES_SETUPS_PAGE:#}"
     ));
 }
 

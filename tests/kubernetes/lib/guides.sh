@@ -18,43 +18,55 @@ pick() {
   guide_block "$1" | sed --null-data 's/\\\n *//g; s/ &&\n/\n/g' | grep --extended-regexp "$2" || fail "$1 has no $2"
 }
 
-# guide_unedited NAME: types a block as a reader who forgets to replace its names.
-guide_unedited() {
-  guide_block "$1" | run_unedited
+# with_edit SCRIPT COMMAND...: lets the reader change each block that COMMAND types, and the function `am`, by a script for sed.
+with_edit() {
+  local readers_edit=${readers_edit-}$'\n'$1
+  "${@:2}"
 }
 
-# Runs the commands on standard input, with the files of the current site.
-run() {
-  for_site | run_unedited
-}
-
-# Runs the commands on standard input in a new shell that has loaded the current site's names, with a deadline for their loops.
+# Runs the commands on standard input in a new shell, in which the reader has chosen the current site.
 # A list with && must come last, or only its last command can fail the block.
-run_unedited() {
+run() {
   local commands
-  commands=$(sed "s/do sleep 2/&; ((SECONDS < 2 * $TIMEOUT)) || exit 1/")
+  commands=$(sed "${readers_edit-}" | for_site)
   [[ -n $commands ]] || fail 'there is nothing to type'
-  KUBECONFIG=$(readers_kubeconfig) bash -euo pipefail -c "$(load_command)"$'\n'"$commands"
+  KUBECONFIG=$(readers_kubeconfig) bash -euo pipefail -c "$(choose_site | sed "${readers_edit-}")"$'\n'"$commands"
 }
 
-# Gives the text on standard input the files and host names of the current site, and the stand-ins for the community's charts.
+# Runs commands that name no context: those of the runbooks, of the chart's notes, and of the last release, which has loops.
+run_in_context() {
+  local commands
+  commands=$(in_namespace | for_site)
+  [[ -n $commands ]] || fail 'there is nothing to type'
+  KUBECONFIG=$work/$site.kubeconfig timeout $((4 * TIMEOUT)) bash -euo pipefail -c "$commands"
+}
+
+# Fills in the text on standard input for the current site, as the guides say, with stand-ins for the community's charts.
+# $peer_names lists the sites and VMs whose files the reader passes, if these are not the usual ones.
 for_site() {
-  local edits="s#prometheus-community/#$CHARTS/#; s/[A-Z]*_VERSION/0.0.0/
-    s/\(site=\|--from-file \)west/\1$site/; s/my-values\.yaml/$site-values.yaml/g; s/\( \|sidecar=\)hushwire\(-[a-z]*\.yaml\)/\1$site\2/g"
+  local text name names=$site release=$stack_release values='' files='' edits
+  text=$(cat)
+  ! is_one_of_two || names='west east'
+  ! has_community_chart || release=alertmanager
+  for name in ${peer_names-$names}; do values+=,peers.$name=$name.toml files+=" $name.toml"; done
+  edits="s#prometheus-community/#$CHARTS/#; s/\b\(STACK_\)\?VERSION\b/0.0.0/; s/\bRELEASE\b/$release/; s/my-values/$site-values/
+    s/peers.west=west.toml,peers.east=east.toml/${values#,}/; s/ west.toml east.toml/$files/"
+  [[ $text != *--server-side=true* ]] || edits+="; s/--server-side=true/$(port_option)/"
   [[ -z ${subdomain-} ]] || edits+="; s/\.example\.org/.$subdomain&/g"
   is_one_of_two || edits+="; s/west/$site/g"
   [[ $MODE == own ]] || edits+=$'\n'"s/[a-z]*\.example\.org/$node_address/g"
-  sed "$edits"
+  sed "$edits" <<<"$text"
 }
 
-# Replaces the stack's upgrade in the commands on standard input, as the guides say for the community's chart.
-for_community_chart() {
-  sed 's#upgrade [^ ]* \(.*\)/kube-prometheus-stack#upgrade alertmanager \1/alertmanager#'
-}
-
-# still_waits NAME: expects that the loop of a block does not end on the present pods.
-still_waits() {
-  pick "$1" '&& until ' | sed 's/do sleep.*/do exit 0; done; exit 1/' | run || fail "$1 passes on the old pods"
+# waits_for NAME COMMAND...: types a block, and expects that it does not end until COMMAND has run.
+waits_for() {
+  local reader
+  guide "$1" &
+  reader=$!
+  sleep 5
+  kill -0 "$reader" || fail "$1 has not waited"
+  "${@:2}"
+  wait "$reader"
 }
 
 # with_helm_3 COMMAND...: uses the oldest supported Helm, in the test clusters.
@@ -62,18 +74,19 @@ with_helm_3() {
   PATH=${KUBE_HELM_3:+$KUBE_HELM_3:}$PATH "$@"
 }
 
-# Prints the option that the guides demand for a change of ports.
+# Prints the option that keeps the ports of a Service.
 port_option() {
   if [[ $(helm version --short) == v3.* ]]; then echo --force; else echo --server-side=true; fi
 }
 
-# edit chart|values YAML: merges YAML into the site's hushwire-chart.yaml or my-values.yaml. null deletes a key.
+# edit chart|values YAML: merges YAML into hushwire-chart.yaml, or into the site's own values. null deletes a key.
 edit() {
-  touch "$site-$1.yaml"
-  printf 'apiVersion: test/v1\nkind: Values\n' | cat - "$site-$1.yaml" |
+  local file=$site-values.yaml
+  [[ $1 == values ]] || file=hushwire-chart.yaml
+  touch "$file"
+  printf 'apiVersion: test/v1\nkind: Values\n' | cat - "$file" |
     k patch --local --filename - --type merge --patch "$2" --output yaml | sed '/^apiVersion:/d; /^kind:/d' >edited
-  # The file is a link in a clone.
-  cp edited "$site-$1.yaml"
+  mv edited "$file"
 }
 
 edit_spec() {

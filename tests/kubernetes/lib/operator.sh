@@ -8,16 +8,20 @@ define_resources() {
 }
 
 start_operator() {
-  watch alertmanagers '{.metadata.name} {.metadata.uid} {.metadata.generation} {.spec.statefulSet}' > >(reconcile >>"$work/operator.log" 2>&1)
+  watch alertmanagers '{.metadata.name} {.metadata.uid} {.metadata.generation} {.spec.statefulSet} {.metadata.annotations}' \
+    > >(reconcile >>"$work/operator.log" 2>&1)
 }
 
-# The operator acts after Helm has returned, and deletes a StatefulSet whose update is invalid.
+# The operator acts after Helm has returned, copies the resource's annotations to the StatefulSet, and deletes a StatefulSet
+# whose update is invalid. It waits while the file SITE.busy exists.
 reconcile() {
-  local name uid generation manifest status seen=''
-  while read -r name uid generation manifest; do
-    [[ $name != neighbour && $uid/$generation != "$seen" ]] || continue
-    seen=$uid/$generation status=True
+  local name uid generation objects manifest status seen=''
+  while read -r name uid generation objects; do
+    [[ $name != neighbour && $uid/$generation/$objects != "$seen" ]] || continue
+    seen=$uid/$generation/$objects status=True
     sleep 1
+    while [[ -e $work/$site.busy ]]; do sleep 1; done
+    manifest=$(jq --slurp '.[0] * {metadata: {annotations: (.[1] // {})}}' <<<"$objects")
     if ! k apply --server-side --filename - <<<"$manifest"; then
       status=False
       k delete statefulset "alertmanager-$name" --ignore-not-found
@@ -48,12 +52,12 @@ has_configuration() {
   [[ $(k exec "$1" --container alertmanager -- cat /etc/alertmanager/config/alertmanager.env.yaml) == "${2:?}" ]]
 }
 
-# Prints the rule file that the operator generates for a Prometheus of the release monitoring.
+# generated_rules RELEASE: prints the rule file that the operator generates for a Prometheus of that release.
 generated_rules() {
-  k get prometheusrules --selector release=monitoring --output json | jq '{groups: [.items[].spec.groups[]]}'
+  k get prometheusrules --selector "release=$1" --output json | jq '{groups: [.items[].spec.groups[]]}'
 }
 
-# Prints its scrape jobs for the PodMonitors.
+# Prints its scrape jobs for the PodMonitors of the release monitoring.
 generated_jobs() {
   k get podmonitors --selector release=monitoring --output json | jq '
     def rules: (. // []) | map(with_entries(.key |= sub("Label"; "_label")));

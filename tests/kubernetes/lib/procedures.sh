@@ -1,45 +1,44 @@
 # Procedures of the guides that several steps follow.
-# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
+# shellcheck shell=bash disable=SC2034,SC2119,SC2120,SC2154 # the files of run.sh share their variables and functions
 
 # Installs the stack without hushwire.
 install_stack() {
   touch "$site-values.yaml"
   h install "$stack_release" "$CHARTS/kube-prometheus-stack" --values "$site-values.yaml"
   rolled_out
-  until_true look_up_names
 }
 
-# Installs the stack with hushwire. Until then, the reader does not know the StatefulSet's name.
+# Installs the stack with hushwire, and waits until the operator has created the StatefulSet.
 install_new_stack() {
-  write_names "$stack_release" ''
+  guide block:kubernetes-namespace
+  guide block:kubernetes-update-secret
   guide block:kubernetes-new-stack
-  until_true look_up_names
+  guide block:kubernetes-update-chart
+  reconciled
 }
 
-# Copies the two files, and edits them as the guides say.
+# Creates the two values files, and edits them as the guides say.
 copy_files() {
-  guide block:kubernetes-namespace
   if has_community_chart; then
-    guide block:kubernetes-community-copy
-    sed -i '/^extraArgs/,/cluster.label/d' "$site-sidecar.yaml"
+    sed '/^extraArgs/,/cluster.label/d' config/kubernetes/alertmanager-chart.yaml >hushwire-sidecar.yaml
+    : >hushwire-chart.yaml
   else
     guide block:kubernetes-copy
-    sed -i "s/west/$site/" "$site-chart.yaml"
-    grep --fixed-strings "{release: $stack_release}" "$site-chart.yaml" || fail "the chart's values lack the release"
+    sed -i "s/release: monitoring/release: $stack_release/" hushwire-chart.yaml
   fi
   set_image "$image"
 }
 
 # set_image IMAGE [FILE]
 set_image() {
-  sed -i "s|: &image .*|: \&image $1|" "${2:-$site-sidecar.yaml}"
+  sed -i "s|: &image .*|: \&image $1|" "${2:-hushwire-sidecar.yaml}"
 }
 
 shorten_launcher_wait() {
-  sed -i 's/--wait=60/--wait=5/' "$site-sidecar.yaml"
+  sed -i 's/--wait=60/--wait=5/' hushwire-sidecar.yaml
 }
 
-# Prints the values of "Label the site" for the current site.
+# Prints the values of "Label the sites" for the current site.
 site_values() {
   guide_block block:kubernetes-site-values | sed "s/west/$site/"
 }
@@ -52,23 +51,68 @@ cluster_label() {
 change_to_node_ports() {
   local before
   before=$(config_hash "$POD-0")
-  repeat_init_site
+  guide_part block:kubernetes-sites-keys "init-site $(example_site)"
   edit chart 'service: {type: NodePort}'
-  guide block:kubernetes-update-chart "$(port_option)"
-  until_true each status_has ".configuration.hash != $before and all(.peers[]; .up)"
+  deliver
+  each status_has ".configuration.hash != $before" || fail 'the wait has passed on the old file'
+  until_true each status_has 'all(.peers[]; .up)'
 }
 
-# Creates the keys of one cluster by itself and their Secret, and installs the chart.
+# init_replicas COUNT: creates the keys of one cluster by itself.
+init_replicas() {
+  with_edit "s/hushwire-west-0.*/$(seq --format hushwire-west-%g:51820 --separator ' ' 0 $(($1 - 1)))/" guide block:kubernetes-keys
+}
+
+# guide_with_endpoints NAME: types a block with the endpoints of east, or else with those of one cluster by itself.
+guide_with_endpoints() {
+  local script='s/west.example.org:3182\([0-9]\)/hushwire-west-\1:51820/g'
+  [[ $site != east ]] || script='s/west/east/g; s/:3182/:3183/g'
+  guide_block "$1" | sed "$script" | run
+}
+
+# Follows the guide from "Allow NET_ADMIN" to "Update the Secret".
 install_chart() {
-  guide block:kubernetes-keys
-  guide_part block:kubernetes-install 'secret|install hushwire'
+  guide block:kubernetes-namespace
+  guide block:kubernetes-update-chart
+  guide block:kubernetes-update-secret
 }
 
-# roll_out [ARGUMENT...]: updates the stack, and waits for the operator and for the pods that Kubernetes replaces.
+add_sidecars() {
+  install_chart
+  guide block:kubernetes-update-stack
+}
+
+# deliver [ARGUMENT...]: updates the chart of the current site, and waits for its sidecars.
+deliver() {
+  guide block:kubernetes-update-chart "$@"
+  guide block:kubernetes-wait-for-sidecars
+}
+
+# wait_fails TEXT: expects that the wait for the sidecars gives up.
+wait_fails() {
+  with_edit 's/sidecars.sh/& --timeout 5/' fails "$1" guide block:kubernetes-wait-for-sidecars
+}
+
+# roll_out [ARGUMENT...]: upgrades the stack, or else the community's chart, and waits for the rollout.
 roll_out() {
-  guide block:kubernetes-update-stack "$@"
-  reconciled
-  guide_part block:kubernetes-rollout 'rollout status'
+  if has_community_chart; then
+    guide block:kubernetes-community-rollout
+  else
+    guide block:kubernetes-update-stack "$@"
+    guide block:kubernetes-rollout
+  fi
+}
+
+# Like roll_out, with an operator that acts only after the reader has begun to wait.
+roll_out_late() {
+  touch "$work/$site.busy"
+  guide block:kubernetes-update-stack
+  waits_for block:kubernetes-rollout rm "$work/$site.busy"
+}
+
+# without_sidecars COMMAND...: leaves our values file out of the upgrades.
+without_sidecars() {
+  with_edit 's/-f hushwire-sidecar.yaml//' "$@"
 }
 
 rolled_out() {
@@ -78,19 +122,39 @@ rolled_out() {
   for name in ${names:?}; do k rollout status "$name" --timeout "${TIMEOUT}s"; done
 }
 
-wait_for_cluster() {
-  guide block:kubernetes-rollout
-  guide_part block:kubernetes-check 'wait '
-}
-
 # On a busy machine, doctor's requests can time out.
-check_result() {
-  wait_for_cluster
+check_cluster() {
+  guide_part block:kubernetes-check 'wait '
   until_true guide_part block:kubernetes-check doctor
 }
 
-checks() {
-  guide block:kubernetes-check && guide block:kubernetes-targets && guide block:kubernetes-test
+check_result() {
+  guide block:kubernetes-rollout
+  check_cluster
+}
+
+# Runs the guide's checks, and the chart's test. The check of the alerts must fail until Prometheus has our rules.
+all_checks() {
+  until_true has_series prometheus-operated 'up{job="hushwire"} == 1'
+  if check_alerts prometheus-operated; then fail 'the check passes without the rules'; fi
+  generated_rules "$stack_release" | jq '.groups |= map(.rules |= map(select(.record)))' >recording.yml
+  k create configmap recording-rules --from-file recording.yml
+  until_true has_loaded_rule hushwire:alertmanager_members
+  until_true check_alerts prometheus-operated
+  until_true guide block:kubernetes-check
+  until_true h test hushwire --logs
+}
+
+# check_alerts PROMETHEUS: types the guide's check, which must print a line for each pod.
+check_alerts() {
+  with_edit "s/prometheus-operated/$1/" guide block:kubernetes-check-alerts >members &&
+    (($(wc --lines <members) == $(pods | wc --lines)))
+}
+
+# has_loaded_rule NAME: reloads the stack's Prometheus.
+has_loaded_rule() {
+  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus-operated:9090/-/reload &&
+    wget -qO- http://prometheus-operated:9090/api/v1/rules' | grep --count "$1"
 }
 
 # helm_test_fails TEXT
@@ -99,66 +163,61 @@ helm_test_fails() {
   k logs hushwire-test | grep --fixed-strings "$1"
 }
 
-# wait_for_peer NAME
-wait_for_peer() {
-  guide_block block:kubernetes-wait-for-peers | sed "s/NEW_PEER/$1/" | run
-}
-
-# Repeats the guide's init-site with node ports for the current site.
-repeat_init_site() {
-  pick block:kubernetes-sites-keys "init-site $(example_site)" | run
-}
-
-# guide_with_endpoints NAME: types a block with the name, the address and the node ports of the current site.
-guide_with_endpoints() {
-  local arguments
-  arguments=$(pick block:kubernetes-sites-keys "init-site $(example_site)" | sed 's/.*--address //; s/ >.*//')
-  guide_block "$1" | sed "s/west/$(example_site)/g; s/ADDRESS ENDPOINTS/$arguments/" | run
-}
-
-# Prints the site of the guides that the current one follows.
-example_site() {
-  if [[ $site == east ]]; then echo east; else echo west; fi
-}
-
-# wait_of NAME: types only the wait of a rollout, without the pause for Prometheus.
-wait_of() {
-  guide_block "$1" | sed '/^helm/,/&&$/d; s/--alert-resend/& 1/' | run
-}
-
 # rotate_keys DISTRIBUTE: rotates the keys of the current site. DISTRIBUTE returns when all peers have loaded its new blocks.
 rotate_keys() {
   local files
-  guide_with_endpoints block:kubernetes-rotate-keys
+  guide block:kubernetes-rotate-keys
   "$1"
-  files=$(cat "$site.toml" "$site"/*)
-  fails 0.private.key guide_with_endpoints block:kubernetes-withdraw-keys
-  [[ $(cat "$site.toml" "$site"/*) == "$files" ]] || fail 'the old keys were withdrawn before the Secret had the new ones'
+  files=$(cat ./*.toml "$site"/*)
+  fails 0.private.key guide block:kubernetes-withdraw-keys
+  ! is_one_of_two || at "$(other_site)" rotation_refuses_site
+  [[ $(cat ./*.toml "$site"/*) == "$files" ]] || fail 'the old keys were withdrawn before the Secret had the new ones'
   guide block:kubernetes-update-secret
-  until_true each has_own_key
-  guide block:kubernetes-rotation-check
-  guide_with_endpoints block:kubernetes-withdraw-keys
+  guide block:kubernetes-switch-keys
+  each has_own_key || fail 'the wait has passed on the old keys'
+  check_cluster
+  guide block:kubernetes-withdraw-keys
+  guide block:kubernetes-update-secret
   "$1"
-  guide block:kubernetes-update-secret
-  guide block:kubernetes-rotation-check
+  check_cluster
 }
 
-# Ends the silences that the guides have started, of which there must be one.
+# The reader has distributed the peers, and goes on at the wrong site.
+rotation_refuses_site() {
+  guide block:kubernetes-update-secret
+  fails "$site/*.old" guide block:kubernetes-switch-keys
+  fails "$site/*.old" guide block:kubernetes-withdraw-keys
+}
+
+# Lets the guides' silences end, of which there must be one. To save five minutes, it then expires them.
 end_silences() {
+  local pod ids
   until_true each has_silence_of_ours true
-  guide block:kubernetes-silence-expire
+  guide block:kubernetes-end-silence
+  until_true each our_silences_end_soon
+  pod=$(pods | sed -n 1p)
+  mapfile -t ids < <(our_silences "$pod" | jq --raw-output '.[].id')
+  k exec "$pod" --container alertmanager -- amtool --alertmanager.url=http://127.0.0.1:9093 silence expire "${ids[@]}"
   until_true each has_silence_of_ours false
 }
 
-# lists_silence COUNT: expects that the guide's block shows $silence for this many members.
+our_silences() {
+  api "$1" api/v2/silences | jq 'map(select(.status.state == "active" and .createdBy != "test"))'
+}
+
+our_silences_end_soon() {
+  our_silences "$1" | jq --exit-status 'map((.endsAt[:19] + "Z" | fromdate) - now) | debug | . != [] and all(60 < . and . <= 300)'
+}
+
+# Expects that `am` lists $silence, and that each pod has it.
 lists_silence() {
-  guide block:kubernetes-list-silences >listed
-  [[ $(grep --count "^$silence " listed) == "$1" ]] || fail "not $1 members list $silence: $(<listed)"
+  run <<<'am silence query' | grep "^$silence " || fail "am does not list $silence"
+  each has_silence || fail "a member lacks $silence"
 }
 
 # has_silence_of_ours POD true|false
 has_silence_of_ours() {
-  api "$1" api/v2/silences | jq --exit-status "any(.status.state == \"active\" and .createdBy != \"test\") == $2"
+  our_silences "$1" | jq --exit-status "(. != []) == $2"
 }
 
 # Omits empty lines, and the empty field that the guard renders.
@@ -179,14 +238,14 @@ running_stack() {
 }
 
 uninstall_from_stack() {
-  guide block:kubernetes-remove-sidecars
+  without_sidecars roll_out
   record_plain_pods
   guide block:kubernetes-uninstall
 }
 
 # guard_refuses TEXT EDIT [SPEC]: expects a refusal, for an edit of our file by sed, and for the user's own alertmanagerSpec.
 guard_refuses() {
-  sed "$2" "$site-sidecar.yaml" >ours.yaml
+  sed "$2" hushwire-sidecar.yaml >ours.yaml
   echo "alertmanager: {alertmanagerSpec: {${3-}}}" >own.yaml
   fails "$1" with_values ours.yaml own.yaml
 }
@@ -196,9 +255,7 @@ guard_accepts() {
   with_values ours.yaml own.yaml --dry-run=server "$@"
 }
 
-# with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: updates the stack with other files than the site's.
+# with_values SIDECAR_FILE VALUES_FILE [ARGUMENT...]: upgrades the stack with other files than the site's.
 with_values() {
-  local commands
-  commands=$(guide_block block:kubernetes-update-stack | sed "s/hushwire-sidecar.yaml/$1/; s/my-values.yaml/& -f $2/")
-  run <<<"$commands ${*:3}"
+  with_edit "s/hushwire-sidecar.yaml/$1/; s/-values.yaml/& -f $2/" guide block:kubernetes-update-stack "${@:3}"
 }

@@ -46,8 +46,7 @@ create_site() {
   # This fails for an existing namespace, which the test must not delete.
   k create namespace "$site" >/dev/null
   created+=("$site")
-  # install_stack and install_new_stack look up the stack's names.
-  if has_community_chart; then write_names '' alertmanager; else write_names "$stack_release" ''; fi
+  name_cluster >/dev/null
 }
 
 # add_site CLUSTER NODE: creates the current site with a receiver, an operator, and a host name that leads to a node.
@@ -82,22 +81,12 @@ at() {
   "${@:2}"
 }
 
-# Gives west and east a clone each, with only its own keys and values, and a copy of the other's .toml file. A site's own files
-# are links, so the steps that work outside the clones see their changes.
-create_clones() {
-  local name
-  for name in west east; do
-    mkdir "clone-of-$name"
-    ln -s "$work"/{config,log} "$work/$name"{,.toml,-chart.yaml,-sidecar.yaml,-values.yaml} "clone-of-$name"
-  done
-  cp east.toml clone-of-west
-  cp west.toml clone-of-east
-}
-
-# in_clone SITE COMMAND...: like `at`, but in that site's clone.
-in_clone() {
+# apart SITE COMMAND...: like `at`, but in a directory of that site's own, because west and east share the main one.
+apart() {
   local site=$1 previous=$PWD
+  mkdir -p "$work/clone-of-$site"
   cd "$work/clone-of-$site" || exit
+  ln -sf "$work"/{config,log} .
   "${@:2}"
   cd "$previous" || exit
 }

@@ -4,7 +4,7 @@
 chart_needs_crds() {
   copy_files
   guide block:kubernetes-keys
-  fails 'no matches for kind "PodMonitor"' guide_part block:kubernetes-new-stack 'install hushwire'
+  fails 'no matches for kind "PodMonitor"' guide block:kubernetes-update-chart
 }
 
 optional_objects() {
@@ -16,7 +16,7 @@ optional_objects() {
   at east k create configmap rules --from-file rules.yml
 
   edit chart $'commonLabels: {team: sre}\nservice: {ipFamilyPolicy: PreferDualStack}\nnetworkPolicy: {enabled: true, clients: [{podSelector: {}}]}'
-  guide block:kubernetes-update-chart-of-sites "$(port_option)"
+  guide block:kubernetes-update-chart
   k get services,configmaps,networkpolicies,podmonitors,prometheusrules --selector app.kubernetes.io/name=hushwire \
     --output json | jq --exit-status '.items | length == 8 and all(.metadata.labels.team == "sre")'
   k get service hushwire-west-0 --output json | jq --exit-status '.spec.ipFamilyPolicy == "PreferDualStack"'
@@ -33,14 +33,12 @@ monitoring() {
 
 # The test clusters enforce no policy, so this compares them with the pods and the Services.
 network_policies() {
-  local rules
-  rules=$(guide_block block:kubernetes-admit | values_to_json | jq .alertmanager.networkPolicy.additionalIngress)
-  k get service/hushwire-spare-0 "pod/$POD-0" --output json | jq --exit-status --argjson rules "$rules" '.items as [$service, $pod] |
-    $rules[0].from[0].podSelector.matchLabels as $labels | ($pod.metadata.labels | contains($labels))
-    and ($rules[0].ports | sort) == ($service.spec.ports | map({protocol, port}) | sort)
-    and $rules[1].ports == [$pod.spec.containers[] | select(.name == "hushwire").ports[] | {protocol, port: .containerPort}]'
+  k get service/hushwire-west-{0,1} "pod/$POD-0" --output json | jq --exit-status --argjson rules "$(admitted)" '.items[-1] as $pod |
+    $rules[-1].from[0].podSelector.matchLabels as $labels | ($pod.metadata.labels | contains($labels))
+    and ([$rules[] | select(.from | not).ports[]] | sort) == ([.items[:-1][].spec.ports[] | {protocol, port}] | sort)
+    and $rules[-2].ports == [$pod.spec.containers[] | select(.name == "hushwire").ports[] | {protocol, port: .containerPort}]'
   guide_block block:kubernetes-own-policy >own-policy.yaml
-  h template hushwire config/kubernetes/chart -f spare-chart.yaml -f own-policy.yaml --set-file peers.spare=spare.toml |
+  h template hushwire config/kubernetes/chart -f hushwire-chart.yaml -f own-policy.yaml --set-file peers.west=west.toml |
     to_json | jq --slurp --exit-status 'INDEX(.kind) | .Pod.metadata.labels as $test |
       [.NetworkPolicy.spec.ingress[] | select(any(.ports[]; .port == 9093)).from[].podSelector.matchLabels] |
       any(inside($test)) and any(. == {hushwire: "member"})'

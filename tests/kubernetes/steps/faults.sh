@@ -7,6 +7,7 @@ broken_while_running() {
   save
   break_config
   until_true each status_has '.configuration.reload_successful | not'
+  peer_names='' wait_fails "$POD-0 has not reloaded"
   add_silence "$POD-1" 'with a broken file'
   until_true everywhere has_silence
   repair
@@ -30,7 +31,8 @@ repair() {
 # This saves a minute in each `fault`. Other steps test the shipped wait without a key.
 shorten_wait() {
   shorten_launcher_wait
-  roll_out
+  at west roll_out
+  at east roll_out
   until_true everywhere sees 4
   until_true everywhere has_silence
 }
@@ -67,7 +69,7 @@ foreign_secret() {
 }
 
 use_keys_of_east() {
-  guide_block block:kubernetes-update-secret | sed 's/--from-file west/--from-file east/' | run
+  with_edit 's/--from-file .SITE/--from-file east/' guide block:kubernetes-update-secret
 }
 
 sidecar_killed() {
@@ -90,7 +92,7 @@ runbooks() {
 
 # runbook NAME
 runbook() {
-  guide_block "$1" | sed "s/POD/$POD-0/" | in_namespace | run
+  guide_block "$1" | sed "s/POD/$POD-0/" | run_in_context
 }
 
 # container POD NAME FIELD

@@ -9,21 +9,19 @@ readonly WITHOUT_HUSHWIRE='/hushwire-sidecar\|fileParameters\|name: peers/d'
 
 # two_commits argocd|flux: adds hushwire to a running stack.
 two_commits() {
-  local examples=config/kubernetes/gitops/$1 check
+  local examples=config/kubernetes/gitops/$1
   rm -rf $REPOSITORY
   mkdir -p $REPOSITORY/apps
   echo 'alertmanager: {alertmanagerSpec: {replicas: 2}}' >$REPOSITORY/spare-values.yaml
   sed "$WITHOUT_HUSHWIRE" "$examples/monitoring.yaml" >$REPOSITORY/apps/monitoring.yaml
   "sync_$1" monitoring
   rolled_out
-  write_names "$stack_release" "$POD"
   add_shared_silence
   remember_silences
 
   guide block:kubernetes-keys
+  copy_files
   guide block:kubernetes-gitops-copy
-  sed -i s/west/spare/ $REPOSITORY/hushwire/hushwire-chart.yaml
-  set_image "$image" $REPOSITORY/hushwire/hushwire-sidecar.yaml
   "first_commit_$1"
   if grep --recursive --fixed-strings -e "$(<spare/0.private.key)" -e "$(base64 spare/0.private.key)" $REPOSITORY; then
     fail 'the repository has a private key'
@@ -31,10 +29,10 @@ two_commits() {
   fails 'not found' guide block:kubernetes-gitops-ready
   forbid 'object.spec.template.spec.volumes.all(v, !has(v.hostPath))'
   until_true is_forbidden '{name: a, hostPath: {path: /}}'
-  fails hushwire-admission-check "sync_$1" hushwire
+  fails hushwire-admission-check sync_chart "$1"
   fails 'not found' guide block:kubernetes-gitops-ready
   k delete {validatingadmissionpolicybinding,validatingadmissionpolicy}/"$site"
-  until_true "sync_$1" hushwire
+  until_true sync_chart "$1"
   guide block:kubernetes-gitops-ready
   k get podmonitors,prometheusrules --selector "release=$(k get alertmanagers --output 'jsonpath={..labels.release}')" \
     --output json | jq --exit-status '.items | length == 2'
@@ -42,29 +40,28 @@ two_commits() {
   guide block:kubernetes-namespace
   # The user types the check before the tool has seen the commit.
   cp "$examples/monitoring.yaml" $REPOSITORY/apps
-  wait_for_cluster &
-  check=$!
-  "sync_$1" monitoring
-  wait "$check"
+  waits_for block:kubernetes-gitops-added "sync_$1" monitoring
+  check_result
   each sees 2 || fail 'the check has passed on the old pods'
   until_true each has_remembered_silences
 }
 
 # The pods come first, because Argo CD renders without the guard's lookups.
 rebuilt_with_argocd() {
-  k delete --filename spare-monitoring.rendered --filename spare-hushwire.rendered
+  k delete --filename spare-monitoring.rendered --filename spare-hushwire-spare.rendered
   clear_site
   sync_argocd monitoring
   until_true k wait "pod/$POD"-{0,1} --for jsonpath=.status.phase=Running
-  sync_argocd hushwire
+  sync_chart argocd
   check_result
 
   sed -i "$WITHOUT_HUSHWIRE" $REPOSITORY/apps/monitoring.yaml
-  still_waits block:kubernetes-gitops-removed
-  sync_argocd monitoring
+  waits_for block:kubernetes-gitops-removed sync_argocd monitoring
+  [[ -z $(k get pods --selector hushwire --output name) ]] || fail 'the wait has passed on the old pods'
+  # The reader may also come after the rollout.
   guide block:kubernetes-gitops-removed
   guide block:kubernetes-gitops-left | grep --count hushwire | grep --line-regexp 3
-  delete_application hushwire
+  delete_application hushwire-spare
   if guide block:kubernetes-gitops-left | grep .; then fail 'the Application has left objects behind'; fi
   k delete --filename spare-monitoring.rendered
   clear_site
@@ -82,6 +79,7 @@ rebuilt_with_flux() {
   clear_site
   sync_flux monitoring
   sync_flux hushwire
+  reconciled
   check_result
   clear_site
 }
@@ -98,31 +96,29 @@ flux_changes_ports() {
 # two_clusters argocd|flux: one folder serves two new stacks, and one commit changes the peers of both.
 two_clusters() {
   local folder=$REPOSITORY/hushwire before
-  rm -rf $REPOSITORY west east
+  rm -rf $REPOSITORY {west,east}{,.toml}
   mkdir -p $REPOSITORY/apps
   guide block:kubernetes-sites-keys
+  copy_files
+  edit chart 'service: {type: NodePort}'
   guide block:kubernetes-gitops-copy
-  cp east.toml $folder
-  set_image "$image" $folder/hushwire-sidecar.yaml
-  echo 'service: {type: NodePort}' >>$folder/hushwire-chart.yaml
-  "first_commit_$1"
-  "add_east_$1"
   for site in west east; do
-    write_names "$stack_release" "$POD"
+    "first_commit_$1"
     commit_stack "$1"
     sync_chart "$1"
     guide block:kubernetes-gitops-ready
     [[ $1 == flux ]] || argocd_needs_site_label
     "sync_$1" monitoring
+    reconciled
   done
   for site in east west; do check_result; done
   until_true everywhere sees 4
 
   before=$(config_hash "$POD-0")
-  guide_with_endpoints block:kubernetes-rotate-keys
+  guide block:kubernetes-rotate-keys
   cp west.toml $folder
-  for site in west east; do sync_chart "$1"; done
-  until_true everywhere status_has ".configuration.hash != $before"
+  for site in west east; do waits_for block:kubernetes-wait-for-sidecars sync_chart "$1"; done
+  everywhere status_has ".configuration.hash != $before" || fail 'the wait has passed on the old file'
   for site in west east; do
     [[ $1 == flux ]] || cat "$site"-*.rendered | k delete --filename -
     clear_site
@@ -156,48 +152,32 @@ commit_stack() {
 
 # sync_chart argocd|flux
 sync_chart() {
-  if [[ $1/$site == argocd/east ]]; then sync_argocd hushwire-east; else "sync_$1" hushwire; fi
+  if [[ $1 == argocd ]]; then sync_argocd "hushwire-$site"; else sync_flux hushwire; fi
 }
 
-add_east_argocd() {
-  local apps=$REPOSITORY/apps
-  sed -i '/peers.west/{p; s/west/east/g}' $apps/hushwire.yaml
-  at east seal_with_kubeseal hushwire/east-keys.yaml
-  { to_json <$apps/hushwire.yaml && guide_block block:kubernetes-gitops-argocd-east | values_to_json; } |
-    jq --slurp '.[0] * .[1] * {spec: {sources: map(.spec.sources) | transpose | map(.[0] * .[1])}}' >$apps/hushwire-east.yaml
-}
-
-add_east_flux() {
-  local site
-  sed -i '/west=west/{p; s/west/east/g}; /- keys.yaml/d' $REPOSITORY/hushwire/kustomization.yaml
-  for site in west east; do
-    mkdir -p $REPOSITORY/clusters/$site
-    guide_block block:kubernetes-gitops-flux-east | sed "s/east/$site/" >$REPOSITORY/clusters/$site/kustomization.yaml
-  done
-  mv $REPOSITORY/{hushwire,clusters/west}/keys.yaml
-  at east seal_with_sops clusters/east/keys.yaml
-}
-
+# Seals the keys of the current site, and writes its Application.
 first_commit_argocd() {
-  seal_with_kubeseal hushwire/keys.yaml
-  guide block:kubernetes-gitops-argocd
-}
-
-first_commit_flux() {
-  seal_with_sops hushwire/keys.yaml
-  guide block:kubernetes-gitops-flux
-}
-
-# seal_with_kubeseal FILE
-seal_with_kubeseal() {
+  local script="/peers\./!s/east/$site/"
+  is_one_of_two || script+='; /peers.east/d'
   openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=sealed-secrets -keyout "$site-sealing.key" -out sealing.crt
-  guide_block block:kubernetes-gitops-kubeseal | sed "s#hushwire/keys.yaml#$1#" | SEALED_SECRETS_CERT=sealing.crt run
+  SEALED_SECRETS_CERT=sealing.crt guide block:kubernetes-gitops-kubeseal
+  {
+    to_json <config/kubernetes/gitops/argocd/hushwire.yaml
+    guide_block block:kubernetes-gitops-argocd-east | sed "$script" | values_to_json
+  } | jq --slurp '.[0] * .[1] * {spec: {sources: map(.spec.sources) | transpose | map(.[0] * .[1])}}' >"$REPOSITORY/apps/hushwire-$site.yaml"
 }
 
-# seal_with_sops FILE
-seal_with_sops() {
+# Seals the keys of the current site, and writes its directory.
+first_commit_flux() {
+  local folder=$REPOSITORY/hushwire own=$REPOSITORY/clusters/$site
   age-keygen >"$site-age.key"
-  guide_block block:kubernetes-gitops-sops | sed "s/AGE_RECIPIENT/$(age-keygen -y "$site-age.key")/; s#hushwire/keys.yaml#$1#" | run
+  with_edit "s/RECIPIENT/$(age-keygen -y "$site-age.key")/" guide block:kubernetes-gitops-sops
+  cp config/kubernetes/gitops/flux/{hushwire,kustomization}.yaml $folder
+  sed -i '/- keys.yaml/d' $folder/kustomization.yaml
+  ! is_one_of_two || sed -i '/west=west/{p; s/west/east/g}' $folder/kustomization.yaml
+  mkdir -p "$own"
+  mv "$folder/$site-keys.yaml" "$own"
+  guide_block block:kubernetes-gitops-flux-east | sed "s/east/$site/" >"$own/kustomization.yaml"
 }
 
 # The stack's stand-in needs no Prometheus here.
@@ -252,14 +232,13 @@ sync_flux() {
   jq .spec.values <<<"$release" | h upgrade --install "$1" "${chart[@]}" "${options[@]}" --values -
 }
 
-# Builds the site's own directory if it has one, or else hushwire's.
+# Builds the site's own directory.
 build_kustomization() {
   local file directory=checkout/clusters/$site
   rm -rf checkout
   cp -r $REPOSITORY checkout
-  [[ -d $directory ]] || directory=checkout/hushwire
   for file in hushwire/{hushwire,kustomization}.yaml; do in_namespace <"$REPOSITORY/$file" | for_site >"checkout/$file"; done
-  SOPS_AGE_KEY_FILE=$site-age.key sops decrypt --in-place "$directory/keys.yaml"
+  SOPS_AGE_KEY_FILE=$site-age.key sops decrypt --in-place "$directory/$site-keys.yaml"
   kubectl kustomize "$directory" | to_json
 }
 

@@ -41,7 +41,7 @@ guard_beside_own_values() {
 # The user deletes one list after the other. The operator would delete the StatefulSet for most of these states.
 guard_with_copied_defaults() {
   local list lists='containers, initContainers, volumeMounts, volumes'
-  cp spare-sidecar.yaml ours.yaml
+  cp hushwire-sidecar.yaml ours.yaml
   run <<<'helm show values prometheus-community/kube-prometheus-stack' | sed 's/replicas: 1/replicas: 2/' >own.yaml
   for list in ${lists//,/}; do
     fails "move your $lists to the end" with_values ours.yaml own.yaml
@@ -72,7 +72,7 @@ guard_below_an_umbrella() {
   mkdir -p umbrella/charts
   cp -r "$ROOT/tests/kubernetes/charts/kube-prometheus-stack" umbrella/charts
   echo '{apiVersion: v2, name: umbrella, version: 0.0.0}' >umbrella/Chart.yaml
-  { echo kube-prometheus-stack: && sed 's/^./  &/' spare-sidecar.yaml; } >indented.yaml
+  { echo kube-prometheus-stack: && sed 's/^./  &/' hushwire-sidecar.yaml; } >indented.yaml
   helm template umbrella -f indented.yaml | grep '"name":"hushwire"'
   fails 'Helm replaces lists' helm template umbrella -f indented.yaml --set-json 'kube-prometheus-stack.alertmanager.alertmanagerSpec.volumes=[]'
 }

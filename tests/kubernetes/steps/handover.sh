@@ -11,29 +11,26 @@ start_pair() {
   copy_files
 }
 
-# The operator would delete the StatefulSet. The reader pastes the whole block, and so runs its last command too.
+# The operator would delete the StatefulSet. The reader goes on after the first refusal.
 admission_policy() {
   local before
   before=$(stack_manifest && pod_ids)
   forbid '!has(object.spec.template.spec.volumes) || object.spec.template.spec.volumes.all(v, !has(v.hostPath))'
   until_true is_forbidden '{name: a, hostPath: {path: /}}'
-  { echo 'set +e' && guide_block block:kubernetes-install; } | fails 'ConfigMap pair/hushwire is missing' run
+  fails hushwire-admission-check guide block:kubernetes-update-chart
   grep "hushwire-admission-check.*ValidatingAdmissionPolicy 'pair'" said || fail "no policy is named in: $(<said)"
+  guide block:kubernetes-update-secret
+  fails 'ConfigMap pair/hushwire is missing' guide block:kubernetes-update-stack
   [[ $(stack_manifest && pod_ids) == "$before" ]] || fail 'the stack has changed'
 
   # This policy refuses only the hook.
   forbid '"app" in object.spec.template.metadata.labels'
   until_true is_forbidden '{name: a, emptyDir: {}}'
-  pick block:kubernetes-install 'install hushwire' | sed 's/ install / upgrade /' >repeated
-  fails hushwire-admission-check run <repeated
-  sed 's/sidecar=hushwire-sidecar.yaml,//' repeated | run
+  fails hushwire-admission-check guide block:kubernetes-update-chart
+  with_edit 's/--set-file sidecar=[^ ]*//' guide block:kubernetes-update-chart
   k delete {validatingadmissionpolicybinding,validatingadmissionpolicy}/pair
-  until_true run_file repeated
+  until_true guide block:kubernetes-update-chart
   fails NotFound k get statefulset hushwire-admission-check
-}
-
-run_file() {
-  run <"$1"
 }
 
 # forbid EXPRESSION: lets an admission policy refuse the site's StatefulSets, unless this holds.
@@ -123,7 +120,7 @@ api_with_password() {
   user=a:password@ add_silence "$POD-0" $secret
   with_password block:kubernetes-export
   edit_spec 'replicas: 2'
-  guide block:kubernetes-install
+  add_sidecars
   with_password block:kubernetes-import-early
   guide block:kubernetes-rollout
   until_true each logs_once 'no silences are exchanged.*requires a password'
@@ -142,7 +139,7 @@ api_with_password() {
 }
 
 with_password() {
-  guide_block "$1" | sed 's#http://#&a:password@#' | run
+  with_edit 's#http://#&a:password@#' guide "$1"
 }
 
 # logs_once POD PATTERN

@@ -13,17 +13,17 @@ migration() {
   until_true each has_silence
   [[ $MODE != own ]] || until_true count_plaintext
   copy_files
+  guide block:kubernetes-keys
+  edit chart 'strict: false'
   install_chart
-  set_strict false
   set_migrate listen
-  fails 'AM_RELEASE: parameter null' guide block:kubernetes-migration-listen
-  guide block:kubernetes-community-rollout
+  roll_out
   until_true each has_members 2
   until_true each has_silence
-  wait_of block:kubernetes-migration-listen
+  wait_for_members 1
   set_migrate
-  guide block:kubernetes-community-rollout
-  wait_of block:kubernetes-migration-move
+  roll_out
+  wait_for_members 1
   set_strict null
   until_true each sees 2
   until_true each has_silence
@@ -32,7 +32,7 @@ migration() {
 
 uninstall() {
   POD=alertmanager remember_silences
-  guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
+  without_sidecars roll_out
   guide block:kubernetes-uninstall
   until_true each has_members 2
   until_true each has_remembered_silences
@@ -51,32 +51,31 @@ start_live_stack() {
   until_true each has_silence
   k exec --stdin receiver -- tee /alertmanager/metrics <<<'ticking 1'
   until_true is_paged_since 0
-  if guide block:kubernetes-targets; then fail 'the check passes without a target'; fi
+  if guide block:kubernetes-check-alerts; then fail 'the check passes without a target'; fi
 }
 
 missing_secret() {
-  fails 'Secret live/hushwire is missing' guide block:kubernetes-migration-listen
+  fails 'Secret live/hushwire is missing' guide block:kubernetes-update-stack
   h history "$stack_release" --output json | jq --exit-status 'length == 1'
 }
 
 # The pause is shorter than the guide's, but exceeds group_wait, so the members are paging when the second rollout begins.
 two_rollouts() {
   began=$EPOCHSECONDS
-  guide_block block:kubernetes-keys | sed 's/ >/ hushwire-west-2:51820&/' | run
-  guide block:kubernetes-migration-chart
-  guide block:kubernetes-silence-sidecars
-  set_strict false
-  migrate block:kubernetes-migration-listen 40 listen
-  grep --fixed-strings "$(guide_block block:kubernetes-migration-command)" live-sidecar.yaml
+  init_replicas 3
+  edit chart 'strict: false'
+  guide block:kubernetes-silence
+  install_chart
+  migrate 40 listen
   each has_image "$image" || fail 'the wait has not waited for the operator'
-  migrate block:kubernetes-migration-move 1
+  migrate 1
   set_strict null
   ended=$EPOCHSECONDS
   end_silences
   each sees 3 || fail 'a member is outside the overlay'
   [[ $(cluster_label) == "live/${POD#*-}" ]] || fail 'the cluster label has changed'
   k get configmap hushwire --output yaml | grep 'strict = true'
-  until_true checks
+  all_checks
 }
 
 stays_encrypted() {
@@ -85,7 +84,7 @@ stays_encrypted() {
   # The rule fires at once, not after ten minutes.
   k get prometheusrule hushwire --output json | jq '.spec | del(.groups[0], .groups[].rules[].for)' >rules.yml
   k create configmap rules --from-file rules.yml
-  until_true has_loaded_rule
+  until_true has_loaded_rule HushwireSidecarsMissing
   count_pages
   [[ $MODE != own || $(count_plaintext) == "$before" ]] || fail 'the nodes have seen gossip outside the tunnel'
 }
@@ -94,12 +93,11 @@ stays_encrypted() {
 way_back() {
   began=$EPOCHSECONDS
   set_strict false
-  migrate block:kubernetes-migration-back 1 advertise
-  migrate block:kubernetes-migration-listen 1 listen
+  migrate 1 advertise
+  migrate 1 listen
   if is_notified HushwireSidecarsMissing; then fail 'our rule pages while the sidecars run'; fi
-  guide block:kubernetes-silence-sidecars
-  still_waits block:kubernetes-remove-sidecars
-  guide block:kubernetes-remove-sidecars
+  guide block:kubernetes-silence
+  without_sidecars roll_out_late
   ended=$EPOCHSECONDS
   count_pages
   until_true each is_silenced HushwireSidecarsMissing
@@ -113,22 +111,27 @@ way_back() {
   clear_site
 }
 
-# migrate NAME SECONDS [STEP]: edits the flag, and types the rollout with a shorter pause for Prometheus.
+# migrate SECONDS [STEP]: edits the flag, and follows one rollout of the stack.
 migrate() {
-  set_migrate "${3-}"
-  still_waits "$1"
-  guide_block "$1" | sed "s/--alert-resend/& $2/" | run
+  set_migrate "${2-}"
+  roll_out_late
+  wait_for_members "$1"
 }
 
-# set_migrate [STEP]: edits the launcher's flag in the site's sidecar file, or deletes it.
+# wait_for_members SECONDS: types the wait after a rollout, with a shorter pause for Prometheus.
+wait_for_members() {
+  with_edit "s/--alert-resend/& $1/" guide block:kubernetes-migration-wait
+}
+
+# set_migrate [STEP]: edits the launcher's flag in hushwire-sidecar.yaml, or deletes it.
 set_migrate() {
-  sed -i "s/exec, \(--migrate=[a-z]*, \)\?/exec, ${1:+--migrate=$1, }/" "$site-sidecar.yaml"
+  sed -i "s/exec, \(--migrate=[a-z]*, \)\?/exec, ${1:+--migrate=$1, }/" hushwire-sidecar.yaml
 }
 
 # set_strict false|null: edits the chart's values, and deploys them.
 set_strict() {
   edit chart "strict: $1"
-  if [[ $1 == false ]]; then guide block:kubernetes-migration-not-strict; else guide block:kubernetes-update-chart; fi
+  if [[ $1 == false ]]; then guide block:kubernetes-update-chart; else deliver; fi
 }
 
 # Judges the rollouts from $began to $ended. Without hushwire, rollouts of the real stack caused up to two duplicates.
@@ -159,11 +162,6 @@ none_is_lost() {
   fired=$(k exec receiver -- wget -qO- http://prometheus-operated:9090/api/v1/label/tick/values) &&
     notified | jq --exit-status --argjson fired "$fired" \
       "(\$fired.data | map(select(tonumber <= $ended))) as \$due | \$due != [] and (\$due - map(.tick) | debug) == []"
-}
-
-has_loaded_rule() {
-  k exec receiver -- sh -c 'wget -qO- --post-data "" http://prometheus-operated:9090/-/reload &&
-    wget -qO- http://prometheus-operated:9090/api/v1/rules' | grep --count HushwireSidecarsMissing
 }
 
 # is_silenced POD ALERT

@@ -1,16 +1,15 @@
-# The operations page, on two sites: the keys and replicas of east change, from its own clone.
+# The operations page, on two sites: the keys and replicas of east change.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
 key_rotation() {
   local before revision keys
   before=$(everywhere disruptions) revision=$(h status hushwire --output json | jq .version)
   keys=$(cat east/*.key)
-  fails 'error reading west' guide_unedited block:kubernetes-update-secret
-  rotate_keys deliver_peers
+  rotate_keys distribute
   if grep --quiet --fixed-strings "$keys" east/*; then fail 'an old key is left'; fi
   h rollback hushwire "$revision"
   until_true each status_has '.configuration.reload_successful | not'
-  guide block:kubernetes-update-chart-of-sites --set replace=east
+  guide block:kubernetes-update-chart --set replace=east
   until_true each status_has .configuration.reload_successful
   add_silence "$POD-1" 'after the rotation'
   until_true everywhere has_silence
@@ -18,18 +17,13 @@ key_rotation() {
   [[ $(everywhere disruptions) == "$before" ]] || fail 'a member was lost or restarted'
 }
 
-# Distributes the file, and waits until each sidecar has reloaded it.
-deliver_peers() {
+# Follows "Distribute the peers" for a change of east.
+distribute() {
   local before
   before=$(config_hash "$POD-0")
-  distribute
-  until_true everywhere status_has ".configuration.hash != $before"
-}
-
-distribute() {
-  cp east.toml ../clone-of-west
-  in_clone west guide block:kubernetes-update-chart-of-sites
-  guide block:kubernetes-update-chart-of-sites
+  at west deliver
+  deliver
+  everywhere status_has ".configuration.hash != $before" || fail 'the wait has passed on the old file'
 }
 
 # check_every_site COUNT: expects that the guide's check passes at both sites, and shows this many members.
@@ -45,41 +39,36 @@ counts_members() {
 }
 
 scale_up() {
-  peers_silence=$(guide block:kubernetes-silence-members)
-  silenced_rules | diff - <(printf 'Hushwire%s\n' MembersMissing PeerDown)
-  replica_keys_of_east | run
+  peers_silence=$(guide block:kubernetes-silence)
+  silenced_rules | diff - <(printf 'Hushwire%s\n' MemberAlone MembersMissing PeerDown SidecarsMissing)
+  guide_with_endpoints block:kubernetes-add-replica-keys
+  guide block:kubernetes-update-secret
   distribute
-  in_clone west wait_for_peer east-2
+  everywhere status_has '.peers | length == 4' || fail 'a pod lacks the new peer'
   edit_spec 'replicas: 3'
-  guide_block block:kubernetes-add-replica | sed s/west/east/g | run
+  roll_out
   check_every_site 5
   until_true everywhere has_silence
-}
-
-# Prints the block of "Replicas with several sites", with the name, the address and the ports of east.
-replica_keys_of_east() {
-  guide_block block:kubernetes-replica-keys-of-sites | sed 's/west/east/g; s/94\.10/94.20/; s/:3182/:3183/g'
 }
 
 # Prints the shipped alerts whose names the silence $peers_silence matches.
 silenced_rules() {
   local pattern
   pattern=$(api "$POD-0" "api/v2/silence/$peers_silence" | jq --raw-output '.matchers[].value')
-  sed -n 's/^ *- alert: //p' config/prometheus/alerts.yml | grep --extended-regexp --line-regexp "$pattern"
+  generated_rules "$stack_release" | jq --raw-output '.groups[].rules[].alert | values' |
+    grep --extended-regexp --line-regexp "$pattern" | LC_ALL=C sort
 }
 
 scale_down() {
   edit_spec 'replicas: 2'
-  guide block:kubernetes-remove-replica
+  roll_out
   until_true everywhere sees 4
-  rm east/2.private.key
-  replica_keys_of_east | sed 's/ east.example.org:31832//' | run
+  guide_with_endpoints block:kubernetes-remove-replica-keys
+  guide block:kubernetes-update-secret
   distribute
   k get secret hushwire --output json | jq --exit-status '.data | keys == [".gitignore", "0.private.key", "1.private.key"]'
-  until_true everywhere status_has '.peers | length == 3'
+  everywhere status_has '.peers | length == 3' || fail 'a pod still has the removed peer'
   check_every_site 4
   end_silences
-  lists_silence 2
-  # These pods have no claim.
-  guide block:kubernetes-delete-claim
+  lists_silence
 }

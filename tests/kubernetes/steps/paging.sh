@@ -44,7 +44,8 @@ route_by_site() {
   edit values "$(sed -n '/^alertmanager:/,$p' config/kubernetes/all-members.yaml)"
   roll_out
   load_configuration
-  routes_to discard alertname=Watchdog
+  run <<<'am config routes' | grep 'receiver: east'
+  routes_to null alertname=Watchdog
   routes_to webhook posted=yes
   routes_to "$site" alertname=Failing
 }
@@ -63,25 +64,32 @@ have_same_configuration() {
   [[ ${sums[0]} == "${sums[1]}" ]]
 }
 
-# all_members FILTER: prints a part of the guide's line for the current site.
+# api_port SITE: prints the page's port, unless another site in the same cluster has it.
+api_port() {
+  if [[ -n ${subdomain-} || $MODE/$1 == named/east ]]; then echo 31930; else echo 31920; fi
+}
+
+# Prints the page's values with the targets for the current site.
 all_members() {
-  guide_block block:kubernetes-all-members | for_site | values_to_json | jq --raw-output --compact-output ".$site$1"
+  local other port
+  other=$(other_site) port=$(api_port "$other")
+  guide_block block:kubernetes-all-members | sed "s/east/$other/g; s/:3192/:${port%0}/g" | for_site
 }
 
 send_to_all() {
   local site
   for site in west east; do
-    edit chart "service: {apiPort: $(all_members .apiPort)}"
-    guide block:kubernetes-update-chart-of-sites "$(port_option)"
-    edit values "$(sed "s/targets: \[]/targets: $(all_members .targets)/; /^alertmanager:/,\$d" config/kubernetes/all-members.yaml)"
+    edit chart "service: {apiPort: $(api_port "$site")}"
+    guide block:kubernetes-update-chart
+    edit values "$(all_members)"
     roll_out
   done
 }
 
 all_members_page_once() {
   until_true everywhere has_alerts all 4
-  at west guide block:kubernetes-alerts-of-sites | grep 'site="east"'
-  at east guide block:kubernetes-alerts-of-sites | grep 'site="west"'
+  at west run <<<'am alert query -o extended' | grep 'site="east"'
+  at east run <<<'am alert query -o extended' | grep 'site="west"'
   each_site_is_paged_once all
 }
 
@@ -93,7 +101,7 @@ stop_sending_to_all() {
   done
   for site in west east; do
     edit chart 'service: {apiPort: null}'
-    guide block:kubernetes-update-chart-of-sites "$(port_option)"
+    guide block:kubernetes-update-chart
   done
   for site in west east; do until_true reaches_apis 0; done
 }
@@ -101,7 +109,7 @@ stop_sending_to_all() {
 # reaches_apis COUNT: succeeds if so many members of the other site answer on their node ports.
 reaches_apis() {
   local target count=0
-  for target in $(all_members '.targets[]'); do
+  for target in $(all_members | values_to_json | jq --raw-output '.. | .targets? | arrays[]'); do
     if k exec receiver -- wget -T 5 -qO- "http://$target/-/healthy"; then count=$((count + 1)); fi
   done
   ((count == $1))

@@ -16,10 +16,10 @@ readonly PORT_CHANGES=(
 # service_ports PATH PATH: installs with the helm of the first path, and upgrades with that of the second.
 service_ports() {
   local change
-  PATH=$1 change_ports "${PORT_CHANGES[0]}" guide_part block:kubernetes-install 'install hushwire'
+  PATH=$1 change_ports "${PORT_CHANGES[0]}" guide block:kubernetes-update-chart
   has_ports_of_release
   for change in "${PORT_CHANGES[@]:1}"; do
-    PATH=$2 change_ports "$change" guide block:kubernetes-update-chart "$(PATH=$2 port_option)"
+    PATH=$2 change_ports "$change" guide block:kubernetes-update-chart
     has_ports_of_release
   done
   h uninstall hushwire
@@ -42,22 +42,27 @@ service_ports_with_helm_3() {
 
 # A plain upgrade keeps the ports, unless they change. The chart's test then names the lost port, and the option restores it.
 plain_upgrades() {
-  change_ports "${PORT_CHANGES[2]}" guide_part block:kubernetes-install 'install hushwire'
-  change_ports "${PORT_CHANGES[2]} hushwire-solo-1:51820" guide block:kubernetes-update-chart --set strict=false
+  change_ports "${PORT_CHANGES[2]}" plain_upgrade
+  change_ports "${PORT_CHANGES[2]} hushwire-solo-1:51820" plain_upgrade --set strict=false
   has_ports_of_release
-  change_ports "${PORT_CHANGES[3]}" guide block:kubernetes-update-chart
+  change_ports "${PORT_CHANGES[3]}" plain_upgrade
   helm_test_fails 'hushwire-solo-0 lacks the port 31840/'
-  guide block:kubernetes-update-chart "$(port_option)"
+  guide block:kubernetes-update-chart
   has_ports_of_release
   h uninstall hushwire
+}
+
+# plain_upgrade [ARGUMENT...]: updates the chart without the guide's option for the ports.
+plain_upgrade() {
+  with_edit 's/ --server-side=true//' guide block:kubernetes-update-chart "$@"
 }
 
 # change_ports CHANGE COMMAND...: writes a change to the site's files, and runs a command.
 change_ports() {
   local values=${1%% *}
-  echo "{site: solo, service: {${values//=/: }}}" >solo-chart.yaml
+  echo "{service: {${values//=/: }}}" >hushwire-chart.yaml
   rm -f solo/1.private.key
-  run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* } >solo.toml"
+  run <<<"hushwire init-site solo --address 172.29.96.10 ${1#* }"
   "${@:2}"
 }
 

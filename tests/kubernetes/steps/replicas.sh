@@ -16,8 +16,8 @@ one_replica() {
     receivers: [{name: webhook, webhook_configs: [{url: "http://receiver:8080/cgi-bin/hook", send_resolved: false}]}]}'
   copy_files
   init_replicas 1
-  guide_part block:kubernetes-install 'secret|install hushwire'
-  guide block:kubernetes-community-rollout
+  install_chart
+  roll_out
   fails 'not found' k exec alertmanager-0 --container alertmanager -- sh
   add_silence alertmanager-0 'of one replica'
 }
@@ -27,17 +27,11 @@ write_values() {
   edit values "${ON_SLOW_NODE/, /$'\n'}"
 }
 
-# init_replicas COUNT
-init_replicas() {
-  guide_block block:kubernetes-keys | sed "s/hushwire-west-0.* >/$(seq --format hushwire-west-%g:51820 --separator ' ' 0 $(($1 - 1))) >/" | run
-}
-
 alerts_without_operator() {
-  guide_block block:kubernetes-rule-file | run
+  guide_block block:kubernetes-rule-file | in_namespace | cat config/kubernetes/chart/files/alerts.yml - >hushwire.yml
   echo "groups: [$OWN_GROUP]" >own.yml
   {
-    printf 'rule_files:\n  - own.yml\n'
-    guide_block block:kubernetes-rule-entry
+    echo 'rule_files: [own.yml, hushwire.yml]'
     printf 'scrape_configs:\n  - %s\n' "$OWN_JOB"
     guide_block block:kubernetes-scrape
   } | in_namespace | values_to_json | start_prometheus prometheus-plain own.yml,hushwire.yml
@@ -51,13 +45,12 @@ alerts_without_operator() {
 }
 
 alerts_with_prometheus_chart() {
-  sed '1,/^groups:/d; s/^/    /' hushwire.yml >groups.yaml
-  guide_block block:kubernetes-scrape | in_namespace >jobs.yaml
-  guide_block block:kubernetes-prometheus-values | sed "
-    s/# Your own groups.*/- $OWN_GROUP/
-    s/# Your own extra jobs.*/- $OWN_JOB/
-    /# Everything below/r groups.yaml
-    /# The two jobs/r jobs.yaml" >server.yaml
+  {
+    printf 'serverFiles:\n  alerting_rules.yml:\n    groups:\n      - %s\n' "$OWN_GROUP"
+    sed '1,/^groups:/d; s/^/    /' hushwire.yml
+    printf 'extraScrapeConfigs: |\n  - %s\n' "$OWN_JOB"
+    guide_block block:kubernetes-scrape | in_namespace
+  } >server.yaml
   run <<<'helm template prometheus-community/prometheus --show-only templates/cm.yaml -f server.yaml' | to_json >server.json
   jq --raw-output '.data["alerting_rules.yml"]' server.json >alerting_rules.yml
   jq --raw-output '.data["prometheus.yml"]' server.json | sed s#/etc/config/#/etc/prometheus/# | values_to_json |
@@ -75,7 +68,7 @@ alerts_with_operator() {
   edit chart "$(guide_block block:kubernetes-operator-values)"
   guide block:kubernetes-update-chart
   [[ $(k get configmap hushwire --output 'jsonpath={.data}') == "$before" ]] || fail 'the two recipes give different files'
-  generated_rules | jq '.groups += [{name: "ticks", interval: "10s", rules: [
+  generated_rules monitoring | jq '.groups += [{name: "ticks", interval: "10s", rules: [
     {record: "tick", expr: "count_values(\"tick\", floor(vector(time())))"},
     {alert: "Tick", expr: "last_over_time(tick[1h])"}, {alert: "silenced", expr: "vector(1)"}]}]' >generated.yml
   generated_jobs | jq '{rule_files: ["generated.yml"], scrape_configs: .}' | start_prometheus prometheus-operated generated.yml
@@ -91,12 +84,6 @@ start_prometheus() {
   k create configmap "$1" --from-file prometheus.yml --from-file "$2"
   sed "s/NAME/$1/g" "$ROOT/tests/kubernetes/prometheus.yaml" | k apply --filename -
   k rollout status "deployment/$1" --timeout "${TIMEOUT}s"
-}
-
-# check_alerts PROMETHEUS: types the page's check, which must print a line for each pod.
-check_alerts() {
-  guide_block block:kubernetes-check-alerts | sed "s/prometheus-operated/$1/" | run >members &&
-    (($(wc --lines <members) == $(pods | wc --lines)))
 }
 
 # series PROMETHEUS EXPRESSION
@@ -118,25 +105,19 @@ is_empty() {
   series "$@" | jq --exit-status 'debug | length == 0'
 }
 
-# The pods never learn of the peer, and then the selector finds no pod. This chart has no guard that would stop the upgrade.
-failed_wait_stops_upgrade() {
-  local before change status
-  before=$(h history alertmanager)
-  edit values 'replicaCount: 3'
-  for change in '124 s/timeout 300/timeout 10/' '1 s/hushwire=member/hushwire=none/'; do
-    status=0
-    # The reader's shell continues after an error.
-    { echo 'set +e +o pipefail' && guide_block block:kubernetes-add-replica; } | for_community_chart | sed "${change#* }" | run || status=$?
-    [[ $status == "${change%% *}" ]] || fail "status $status after ${change#* }"
-  done
-  [[ $(h history alertmanager) == "$before" ]] || fail 'the release was upgraded'
+# The reader has not updated the chart of this site.
+wait_misses_peer() {
+  sed 's/lone-0/other-0/' lone.toml >other.toml
+  peer_names='lone other' wait_fails 'the ConfigMap lacks the blocks of other.toml'
+  rm other.toml
+  peer_names='lone other' wait_fails 'other.toml is missing'
 }
 
 three_replicas() {
   began=$EPOCHSECONDS
   add_keys alertmanager-0
   edit values 'replicaCount: 3'
-  guide_block block:kubernetes-add-replica | for_community_chart | run
+  roll_out
   ended=$EPOCHSECONDS
   note "the commands took $((ended - began)) s"
   has_grown
@@ -151,7 +132,10 @@ three_replicas() {
 add_keys() {
   old_pod=$(pod_ids)
   k annotate pod "$1" synced=now
-  guide block:kubernetes-add-replica-keys
+  guide_with_endpoints block:kubernetes-add-replica-keys
+  guide block:kubernetes-update-secret
+  deliver
+  each status_has '.peers | length == 2' || fail 'the wait has passed without the new peers'
 }
 
 # The silence was not imported.
@@ -163,12 +147,15 @@ has_grown() {
 }
 
 silences_end_without_shell() {
-  guide block:kubernetes-silence-sidecars
-  guide block:kubernetes-silence-members
+  local before
+  guide block:kubernetes-silence
+  guide block:kubernetes-silence
   end_silences
   each has_only_silences 'of one replica' || fail "the user's silence has ended"
-  # With none left, the block does nothing.
-  guide block:kubernetes-silence-expire
+  # With none left, the block changes nothing.
+  before=$(silences pod/alertmanager-0)
+  fails 'no silence IDs' guide block:kubernetes-end-silence
+  [[ $(silences pod/alertmanager-0) == "$before" ]] || fail "the user's silence has changed"
 }
 
 # The rules keep their timing: the launcher waits for a minute, and the alert for three.
@@ -190,7 +177,9 @@ replica_without_key() {
 replica_gets_key() {
   local before
   before=$(pod_id alertmanager-3)
-  guide_block block:kubernetes-add-replica-keys | sed 's/hushwire-west-2:51820/& hushwire-west-3:51820/' | run
+  with_edit 's/hushwire-west-2:51820/& hushwire-west-3:51820/' guide_with_endpoints block:kubernetes-add-replica-keys
+  guide block:kubernetes-update-secret
+  deliver
   guide_part block:kubernetes-community-rollout 'rollout status'
   until_true each sees 4
   until_true each has_silence
@@ -199,13 +188,15 @@ replica_gets_key() {
 }
 
 back_to_one_replica() {
-  guide_block block:kubernetes-silence-members | sed 's/PeerDown/&|MemberAlone/' | run
+  guide block:kubernetes-silence
   guide block:kubernetes-export
   edit values 'replicaCount: 1'
-  guide_block block:kubernetes-remove-replica | for_community_chart | sed 's/}=2/}=1/' | run
+  roll_out
   guide block:kubernetes-import
-  guide_block block:kubernetes-remove-replica-keys | sed 's#/2.private#/[123].private#; s/ hushwire-west-1:51820//' | run
-  until_true each status_has '.peers == []'
+  with_edit 's#/2.private#/[123].private#; s/ hushwire-west-1:51820//' guide_with_endpoints block:kubernetes-remove-replica-keys
+  guide block:kubernetes-update-secret
+  deliver
+  each status_has '.peers == []' || fail 'the wait has passed with the removed peers'
   until_true guide block:kubernetes-check
   each sees 1 || fail 'a removed member is still listed'
   end_silences
@@ -221,8 +212,8 @@ stack_gets_three_replicas() {
   copy_files
   init_replicas 1
   # Our values have two replicas.
+  guide block:kubernetes-update-secret
   fails 'set alertmanagerSpec.replicas in your own values' guide block:kubernetes-new-stack
-  k delete secret hushwire
   edit_spec 'replicas: 1'
   install_new_stack
   guide block:kubernetes-rollout
@@ -230,7 +221,7 @@ stack_gets_three_replicas() {
   add_silence "$POD-0" 'of one replica'
   add_keys "$POD-0"
   edit_spec 'replicas: 3'
-  guide block:kubernetes-add-replica
+  roll_out
   has_grown
   clear_site
 }
@@ -238,11 +229,12 @@ stack_gets_three_replicas() {
 # The pod has the node's name, which has no ordinal, so its key has none either.
 table_is_removed_from_node() {
   write_values
+  copy_files
   edit values 'extraPodConfigs: {hostNetwork: true}'
   mv "$site"/{0.,}private.key
-  guide_part block:kubernetes-install 'secret|install hushwire'
-  guide block:kubernetes-community-rollout
-  guide_block block:kubernetes-community-rollout | sed 's/-f hushwire-sidecar.yaml//' | run
+  install_chart
+  roll_out
+  without_sidecars roll_out
   guide block:kubernetes-uninstall
   node_has_table || fail 'the sidecar has left no table'
   guide_block block:kubernetes-remove-table | sed "s/NODE/node$SLOW_NODE/; s/IMAGE/$image/" | run

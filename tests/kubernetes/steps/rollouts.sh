@@ -17,20 +17,20 @@ start_default_stack() {
 
 # The operator's single replica does not gossip. The first policy is like the stack's own.
 policy_blocks_api() {
-  local ours='podSelector: {matchLabels: {app: alertmanager}}' admitted
+  local ours='podSelector: {matchLabels: {app: alertmanager}}'
   local closed="$ours, ingress: [{from: [{$ours}], ports: [{port: 9094}, {protocol: UDP, port: 51820}]}]"
   apply_policies "$closed"
-  fails 'ingress on port 9093 between' guide_part block:kubernetes-install 'install hushwire'
+  fails 'ingress on port 9093 between' guide block:kubernetes-update-chart
   fails 'not found' h status hushwire
-  admitted=$(guide_block block:kubernetes-admit | values_to_json | jq -c .alertmanager.networkPolicy.additionalIngress)
-  policy_accepted "$closed" "$ours, ingress: $admitted"
+  policy_accepted "$closed" "$ours, ingress: $(admitted)"
   policy_accepted "$closed" "$ours, ingress: [{ports: [{port: http-web}]}]"
   k delete networkpolicies --all
 }
 
 guard_keeps_silences() {
   local before own migrate='s/exec, /&--migrate=listen, /'
-  guide_part block:kubernetes-install 'secret|install hushwire'
+  install_chart
+  wait_fails 'no running pod has the labels hushwire=member'
   before=$(stack_manifest && pod_ids)
   for own in 'listenLocal: true' 'web: {tlsConfig: {keySecret: {name: web}}}' 'replicas: 1' "listenLocal: true, $STORAGE"; do
     guard_refuses 'this would lose all silences' '' "$own"
@@ -64,7 +64,7 @@ default_stack_loses_hushwire() {
 }
 
 guard_accepts_migration() {
-  guide_part block:kubernetes-install 'secret|install hushwire'
+  install_chart
   guard_refuses 'listenLocal prevents the handover' '' 'listenLocal: true'
   sed -i 's/exec, /&--migrate=listen, /' ours.yaml
   guard_accepts >/dev/null
@@ -133,7 +133,8 @@ wrong_values_hold_ordered_rollout() {
   remember_silences
   copy_files
   shorten_launcher_wait
-  sed -i 's/secret: {name: hushwire/&-typo/' ordered-sidecar.yaml
+  sed -i 's/secret: {name: hushwire/&-typo/' hushwire-sidecar.yaml
+  guide block:kubernetes-keys
   install_chart
   guide_part block:kubernetes-community-rollout ^helm
   until_true is_waiting alertmanager-1
@@ -151,7 +152,7 @@ service_has() {
 deleted_pod_continues_ordered_rollout() {
   local before generation
   before=$(pod_ids)
-  sed -i 's/hushwire-typo/hushwire/' ordered-sidecar.yaml
+  sed -i 's/hushwire-typo/hushwire/' hushwire-sidecar.yaml
   guide_part block:kubernetes-community-rollout ^helm
   generation=$(k get statefulset alertmanager --output 'jsonpath={.metadata.generation}')
   k wait statefulset/alertmanager --for "jsonpath={.status.observedGeneration}=$generation" --timeout "${TIMEOUT}s"

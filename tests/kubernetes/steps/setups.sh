@@ -8,19 +8,21 @@ start_without_keys() {
 
 community_chart_joins() {
   run_alone
+  guide block:kubernetes-keys
   install_chart
-  guide block:kubernetes-community-rollout
+  roll_out
   each has_image "$image" || fail 'the value does not set the image'
   until_true each sees 2
   until_true hush alertmanager-0 wait --cluster --timeout 30
 }
 
 second_alertmanager() {
-  cp solo-values.yaml team-values.yaml
-  sed 's/hushwire: member/hushwire: team/; s/name: hushwire,/name: team,/' solo-sidecar.yaml >team-sidecar.yaml
+  sed 's/hushwire: member/hushwire: team/; s/name: hushwire,/name: team,/' hushwire-sidecar.yaml >team-sidecar.yaml
   guide_block block:kubernetes-metrics-values >team-chart.yaml
   guide block:kubernetes-second-alertmanager
+  with_edit 's/RELEASE/team-alertmanager/; s/hushwire-sidecar/team-sidecar/' guide_part block:kubernetes-community-rollout ^helm
   rolled_out
+  peer_names=apps with_edit 's/sidecars.sh/& --name team/' guide block:kubernetes-wait-for-sidecars
   until_true has_metrics team-alertmanager-0
   until_true each sees 2
   until_true notes team
@@ -37,7 +39,7 @@ has_metrics() {
 
 # notes RELEASE: runs the checks that the chart has printed.
 notes() {
-  h get notes "$1" | grep -E '^  (helm|kubectl .* exec) ' | run
+  h get notes "$1" | grep -E '^  (helm|kubectl .* exec) ' | run_in_context
 }
 
 has_three_endpoints() {

@@ -5,42 +5,39 @@ one_cluster() {
   running_stack
   guide block:kubernetes-keys
   copy_files
-  guide block:kubernetes-silence-sidecars
+  guide block:kubernetes-silence
   remember_silences
-  guide block:kubernetes-install
+  add_sidecars
   check_result
   keeps_silences
   fire_here alone-web web
-  until_true guide block:kubernetes-targets
+  all_checks
   end_silences
   until_true each sees 2
   until_true each has_only_silences "$site"
   paged_once alone 1
 }
 
-copy_files_for_two_sites() {
-  copy_files
-  edit chart 'service: {type: NodePort}'
-  edit values "$(site_values)"
-}
-
-add_sidecars_for_two_sites() {
-  guide_block block:kubernetes-install | sed '2s/$/ --set-file peers.east=east.toml/' | run
-}
-
 first_site() {
+  local ours='podSelector: {matchLabels: {app: alertmanager}}'
   edit_spec 'routePrefix: /alerts'
   prefix=/alerts running_stack
   guide block:kubernetes-sites-keys
-  copy_files_for_two_sites
+  copy_files
+  edit chart 'service: {type: NodePort}'
+  edit values "$(site_values)"
+  with_edit 's#:9093#&/alerts#' guide block:kubernetes-silence
   prefix=/alerts remember_silences
   # The other steps expect no prefix.
   edit_spec 'routePrefix: null'
-  add_sidecars_for_two_sites
+  apply_policies "$ours"
+  fails 'no policy allows ingress on port 31820' guide block:kubernetes-update-chart
+  apply_policies "$ours, ingress: $(admitted)"
+  add_sidecars
   guide block:kubernetes-rollout
   keeps_silences
-  guide block:kubernetes-silence-members
   each has_image "$image" || fail 'the value does not set the image'
+  k get namespace "$site" --output 'jsonpath={.metadata.labels}' | grep 'enforce":"privileged'
 }
 
 first_site_alone() {
@@ -72,11 +69,11 @@ second_site() {
   local before
   before=$(at west pod_ids && at west each config_hash)
   running_stack 2
-  copy_files_for_two_sites
+  edit values "$(site_values)"
   (($# == 0)) || edit_spec "clusterLabel: $1"
-  guide block:kubernetes-silence-sidecars
+  guide block:kubernetes-silence
   remember_silences
-  add_sidecars_for_two_sites
+  add_sidecars
   check_result
   keeps_silences
   at west check_result
@@ -106,16 +103,15 @@ another_pair() {
 later_site() {
   local before
   # Without git's history, no earlier step has set up west.
-  [[ -n ${OLD_RELEASE-} ]] || one_cluster
+  [[ -n ${OLD_RELEASE-} ]] || peer_names=west one_cluster
   before=$(pod_ids)
-  change_to_node_ports
+  peer_names=west change_to_node_ports
   guide_part block:kubernetes-sites-keys 'init-site east'
   edit values "$(site_values | sed '/alertmanagerSpec:/,/clusterLabel:/d')"
   roll_out
   load_configuration
-  guide block:kubernetes-silence-members
-  guide block:kubernetes-update-chart-of-sites
-  wait_for_peer east-0
+  guide block:kubernetes-silence
+  deliver
   each status_has '.peers | length == 3' || fail 'the wait has passed without the new peers'
   at east second_site "$(cluster_label)"
   [[ $(pod_ids) == "$before" ]] || fail 'a pod was replaced'
@@ -123,27 +119,28 @@ later_site() {
 }
 
 remove_site() {
-  guide block:kubernetes-silence-members
+  guide block:kubernetes-silence
   until_true at east each has_silence_of_ours true
   at east remember_silences
   at east uninstall_from_stack
   at east keeps_silences
-  guide block:kubernetes-update-chart --set replace=east
-  until_true each status_has '.peers | length == 1'
+  peer_names=west deliver --set replace=east
+  each status_has '.peers | length == 1' || fail 'the wait has passed with the removed peers'
+  check_cluster
   until_true each sees 2
   until_true at east each has_members 2
   fire apart
-  for site in west east; do end_silences; done
+  end_silences
   each_site_is_paged_once apart
   everywhere has_alerts apart 2 || fail "a member still gets the other site's alerts"
 }
 
-# A site with a protected API gives its export to west. This types that block with the file of east loaded.
+# A site with a protected API gives its export to west.
 import_into_west() {
   add_silence "$POD-0" exported
   guide block:kubernetes-export
   jq 'map(select(.comment == "exported") | .comment = "imported" | del(.id))' silences.json >edited
   mv edited silences.json
-  guide_block block:kubernetes-import-ahead | sed "s/WEST_CONTEXT/west/; s/WEST_NAMESPACE/west/; s/WEST_STATEFULSET/$POD/" | run
+  at west guide block:kubernetes-import
   until_true everywhere has_only_silences west east exported imported
 }

@@ -1,34 +1,39 @@
 # Slips that would lose a site, a page or a key. Each is refused, and changes nothing.
 # shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-# In the clone of west, with two sites running.
+# At west, with two sites running.
 lockouts() {
   local before
   before=$(deployed)
-  fails 'would lock east out, because peers lacks east-0' guide block:kubernetes-update-chart
-  guide block:kubernetes-update-chart --set replace=east --dry-run=server >/dev/null
+  peer_names=west fails 'would lock east out, because peers lacks east-0' guide block:kubernetes-update-chart
+  peer_names=west guide block:kubernetes-update-chart --set replace=east --dry-run=server >/dev/null
 
-  # This clone lacks the directory east, so init-site creates new keys.
+  # The reader lacks the keys of east, and then also its file, so init-site creates new keys.
+  mkdir lost
+  mv east lost
+  at east fails 'error reading east' guide block:kubernetes-update-secret
+  fails 'the directory east is missing' guide_part block:kubernetes-sites-keys 'init-site east'
+  mv east.toml lost
   guide_part block:kubernetes-sites-keys 'init-site east'
-  fails 'would lock east out, because east-0 has none of its running keys' guide block:kubernetes-update-chart-of-sites
-  fails 'would lock east out' guide block:kubernetes-update-chart-of-sites --set replace=west
-  guide block:kubernetes-update-chart-of-sites --set replace=east --dry-run=server >/dev/null
+  fails 'would lock east out, because east-0 has none of its running keys' guide block:kubernetes-update-chart
+  fails 'would lock east out' guide block:kubernetes-update-chart --set replace=west
+  guide block:kubernetes-update-chart --set replace=east --dry-run=server >/dev/null
   rm -r east
-  cp "$work/east.toml" .
+  mv lost/* .
 
-  guide_block block:kubernetes-update-chart-of-sites | for_site | at east fails 'this cluster is the site east, not west' run_unedited
-  guide_block block:kubernetes-replica-keys-of-sites | sed 's/ west.example.org:3182[12]//g' | fails 'west/1.private.key has no endpoint' run
+  with_edit 's/--kube-context .SITE/--kube-context east/' fails 'this cluster is the site east, not west' guide block:kubernetes-update-chart
+  with_edit 's/ west.example.org:3182[12]//g' fails 'west/1.private.key has no endpoint' guide block:kubernetes-add-replica-keys
   [[ $(deployed) == "$before" ]] || fail 'a refusal has changed something'
 }
 
-# Prints the revisions of both sites' releases, their keys, and the file of west.
+# Prints the revisions of both sites' releases, their keys, and their files.
 deployed() {
   local site
   for site in west east; do
     h list --output json | jq --compact-output 'map([.name, .revision])'
     k get secret/hushwire configmap/hushwire --output 'jsonpath={.items[*].data}'
   done
-  cat west.toml
+  cat west.toml east.toml
 }
 
 site_label() {
@@ -39,16 +44,16 @@ site_label() {
   label_refused 'group_by [namespace] lacks the site label' "$route{group_by: [namespace]}}}"
   label_refused 'group_by [] lacks the site label' "$route{group_by: null}}}"
   label_refused 'group_by [job] lacks the site label' "$route{routes: [{receiver: webhook}, {routes: [{group_by: [job]}]}]}}}"
-  with_values west-sidecar.yaml own.yaml --dry-run=server --set hushwire.sameTargets=true >/dev/null
+  with_values hushwire-sidecar.yaml own.yaml --dry-run=server --set hushwire.sameTargets=true >/dev/null
   echo "{$route{group_by: [cluster], routes: [{group_by: ['...']}]}}}, prometheus: {prometheusSpec: {externalLabels: {cluster: a}}}}" >own.yaml
-  with_values west-sidecar.yaml own.yaml --dry-run=server >/dev/null
+  with_values hushwire-sidecar.yaml own.yaml --dry-run=server >/dev/null
   [[ $(deployed) == "$before" ]] || fail 'a refusal has changed something'
 }
 
 # label_refused TEXT VALUES
 label_refused() {
   echo "$2" >own.yaml
-  fails "$1" with_values west-sidecar.yaml own.yaml
+  fails "$1" with_values hushwire-sidecar.yaml own.yaml
 }
 
 # Before the chart is installed, beside a running stack. The test clusters enforce no policy.
@@ -67,7 +72,7 @@ blocking_policies() {
   policy_accepted 'podSelector: {matchLabels: {app: web}}'
   policy_accepted 'podSelector: {}, ingress: [{from: [{podSelector: {}}]}]'
   policy_accepted "$closed" "$ours, ingress: [{ports: [{protocol: UDP, port: 50000, endPort: 60000}]}]"
-  policy_accepted "$closed" "$ours, ingress: $(guide_block block:kubernetes-admit | values_to_json | jq -c .alertmanager.networkPolicy.additionalIngress)"
+  policy_accepted "$closed" "$ours, ingress: $(admitted | sed 's/3182[01]/51820/g')"
   apply_policies "$closed"
   guide_block block:kubernetes-own-policy >own-policy.yaml
   try_install --values own-policy.yaml
@@ -84,7 +89,7 @@ blocking_policies() {
 # policy_refused DIRECTION SPEC...
 policy_refused() {
   apply_policies "${@:2}"
-  fails "no policy allows $1 on port 51820" guide_part block:kubernetes-install 'install hushwire'
+  fails "no policy allows $1 on port 51820" guide block:kubernetes-update-chart
   fails 'not found' h status hushwire
 }
 
@@ -94,7 +99,12 @@ policy_accepted() {
 }
 
 try_install() {
-  pick block:kubernetes-install 'install hushwire' | sed "s/\$/ --dry-run=server $*/" | run >/dev/null
+  guide block:kubernetes-update-chart --dry-run=server "$@" >/dev/null
+}
+
+# Prints the rules that the guide adds to the stack's own policy.
+admitted() {
+  guide_block block:kubernetes-admit | values_to_json | jq --compact-output .alertmanager.networkPolicy.additionalIngress
 }
 
 # apply_policies SPEC...: replaces the policies of the site.

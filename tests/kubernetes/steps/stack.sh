@@ -6,18 +6,17 @@ new_stack() {
   edit_spec 'replicas: 2'
   copy_files
   guide block:kubernetes-keys
-  guide block:kubernetes-pull-secret
   install_new_stack
   check_result
   until_true each sees 2
   until_true is_healthy
 }
 
-# doctor has no warning, and ends with the guide's summary.
+# doctor has no warning, and ends with the guide's summary, here for one site.
 is_healthy() {
   local output
   output=$(guide_part block:kubernetes-check doctor) && echo "$output" &&
-    [[ $output == *"$(guide_block block:kubernetes-summary)" && $output != *' ! '* ]]
+    [[ $output == *"$(guide_block block:kubernetes-summary | sed 's/4 of 4/2 of 2/')" && $output != *' ! '* ]]
 }
 
 # The image sets no PATH, but containerd adds one.
@@ -59,12 +58,13 @@ api_with_tls() {
   install_stack
   fails 'amtool: error' guide block:kubernetes-export
   guide block:kubernetes-amtool-tls
-  with_tls block:kubernetes-silence-sidecars
+  with_tls block:kubernetes-silence
   with_tls block:kubernetes-export
   edit_spec 'replicas: 2'
   guide block:kubernetes-keys
   copy_files
-  fails 'web.tlsConfig prevents the handover' guide block:kubernetes-install
+  install_chart
+  fails 'web.tlsConfig prevents the handover' guide block:kubernetes-update-stack
   guide block:kubernetes-update-stack --set hushwire.exported=true
   check_result
   until_true each logs_once 'no silences are exchanged.*requires TLS'
@@ -77,7 +77,7 @@ api_with_tls() {
 
 # with_tls NAME: types a block, with the changes to amtool's options that the page demands.
 with_tls() {
-  guide_block "$1" | sed 's#--alertmanager.url=http:#--http.config.file=/etc/alertmanager/config_out/amtool.yml --alertmanager.url=https:#' | run
+  with_edit 's#--alertmanager.url=http:#--http.config.file=/etc/alertmanager/config_out/amtool.yml --alertmanager.url=https:#' guide "$1"
 }
 
 persistent_volumes() {
@@ -90,7 +90,7 @@ persistent_volumes() {
   copy_files
   # With a volume, the guard accepts a protected API.
   guide block:kubernetes-update-stack --dry-run=server --set hushwire.skipLookup=true,alertmanager.alertmanagerSpec.listenLocal=true >/dev/null
-  guide block:kubernetes-install
+  add_sidecars
   check_result
   until_true each sees 3
   until_true each has_silence
@@ -98,10 +98,13 @@ persistent_volumes() {
 
 replica_with_claim_is_removed() {
   edit_spec 'replicas: 2'
-  guide block:kubernetes-remove-replica
-  guide block:kubernetes-remove-replica-keys
+  roll_out
+  guide_with_endpoints block:kubernetes-remove-replica-keys
+  guide block:kubernetes-update-secret
+  deliver
+  check_cluster
   until_true each sees 2
-  lists_silence 2
+  lists_silence
   has_claims 0 1 2 || fail 'a claim is missing before the last step'
   guide block:kubernetes-delete-claim
   has_claims 0 1 || fail "the block has not deleted exactly the replica's claim"
@@ -115,18 +118,16 @@ has_claims() {
 
 uninstall_with_volumes() {
   [[ $MODE != own ]] || drain_needs_its_option
-  guide block:kubernetes-remove-sidecars
+  without_sidecars roll_out
   guide block:kubernetes-uninstall
-  guide block:kubernetes-namespace-back
   until_true each has_silence
   clear_site
 }
 
 # A dry run, because other sites share the node.
 drain_needs_its_option() {
-  local drain
+  local drain=(k drain node3 --ignore-daemonsets --pod-selector drained --dry-run=server)
   k label pod "$POD-0" drained=yes
-  drain="$(guide_block block:kubernetes-drain | sed s/NODE/node3/) --pod-selector drained --dry-run=server"
-  fails 'local storage' run <<<"${drain/--delete-emptydir-data/}"
-  run <<<"$drain" | grep "evicting pod $site/$POD-0"
+  fails 'local storage' "${drain[@]}"
+  "${drain[@]}" --delete-emptydir-data | grep "evicting pod $site/$POD-0"
 }

@@ -3,47 +3,56 @@
 
 cluster_of_last_release() {
   running_stack
-  guide_of_last_release block:kubernetes-keys block:kubernetes-namespace block:kubernetes-copy
+  guide_of_last_release kubernetes-keys kubernetes-namespace kubernetes-copy
   set_image "hushwire:$LAST_RELEASE.0"
   remember_silences
-  guide_of_last_release block:kubernetes-install block:kubernetes-rollout
-  until_true guide_of_last_release block:kubernetes-check
+  guide_of_last_release kubernetes-install kubernetes-rollout
+  until_true guide_of_last_release kubernetes-check
   until_true each has_remembered_silences
   hush "$POD-0" --version | grep --fixed-strings " $LAST_RELEASE.0"
 }
 
-# guide_of_last_release NAME...: types blocks of the last release, with its files.
+# guide_of_last_release NAME...: types blocks of the last release, with its hushwire.env, and with the chart and the examples
+# of $clone, by default its own. The names lack their prefix, because today's guides need not have them.
 guide_of_last_release() {
   local name guides_root=$OLD_RELEASE
-  for name; do guide_block "$name"; done | sed "s#config/kubernetes#$guides_root/&#" | in_namespace | run
+  guide_block block:kubernetes-names | in_namespace >hushwire.env
+  for name in kubernetes-load-names "$@"; do guide_block "block:$name"; done |
+    sed "s#config/kubernetes#${clone:-$OLD_RELEASE}/&#; s/NEW_TEXT/${new_image-}/" | run_in_context
 }
 
+# The reader also keeps the commands of the last release.
 upgrade_with_old_values() {
-  change_version guide "$OLD_RELEASE" "$image"
+  clone=. change_version "$OLD_RELEASE" "$image" guide_of_last_release kubernetes-{update-secret,update-chart,update-stack,wait}
   each has_probe false || fail 'the old values have a probe'
 }
 
 upgrade_from_last_release() {
-  change_version guide . "$image"
+  peer_names=west change_version . "$image" upgrade_site
   each has_probe true || fail 'the new values lack the probe'
 }
 
+upgrade_site() {
+  guide block:kubernetes-export
+  guide block:kubernetes-update-chart
+  roll_out
+  check_cluster
+}
+
 downgrade_to_last_release() {
-  change_version guide_of_last_release "$OLD_RELEASE" "hushwire:$LAST_RELEASE.0"
+  change_version "$OLD_RELEASE" "hushwire:$LAST_RELEASE.0" guide_of_last_release kubernetes-{update-chart,update-stack,wait}
   each has_probe false || fail 'the probe has stayed'
 }
 
-# change_version GUIDE CLONE IMAGE: follows "Upgrade" with the chart of that guide, and the sidecar's values of that clone.
+# change_version CLONE IMAGE COMMAND...: copies the sidecar's values from that clone, and deploys them with COMMAND.
 change_version() {
-  local before
+  local before new_image=$2
   before=$(settings)
   remember_silences
-  cp "$2/config/kubernetes/stack-sidecar.yaml" west-sidecar.yaml
-  set_image "$3"
-  "$1" block:kubernetes-update-chart
-  "$1" block:kubernetes-update-stack
-  guide_block block:kubernetes-wait | sed "s/NEW_TEXT/$3/" | run
-  each has_image "$3" || fail 'a pod has another image'
+  cp "$1/config/kubernetes/stack-sidecar.yaml" hushwire-sidecar.yaml
+  set_image "$new_image"
+  "${@:3}"
+  each has_image "$new_image" || fail 'a pod has another image'
   until_true each has_remembered_silences
   diff - <(settings) <<<"$before" || fail 'a setting has changed'
 }

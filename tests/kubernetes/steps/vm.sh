@@ -60,15 +60,16 @@ vm_joins() {
   change_to_node_ports
   # The reader pastes all that the terminal shows.
   guide_on_vm block:kubernetes-vm-key >vm.toml 2>&1
-  guide block:kubernetes-silence-members
+  guide block:kubernetes-silence
   edit chart 'strict: prometheus'
-  guide block:kubernetes-vm-peers
+  peer_names="$site vm"
+  guide block:kubernetes-update-chart
   save_file_on_vm
   guide_on_vm block:kubernetes-vm-start
   sed -i "s#^ARGS=\"#&$(guide block:kubernetes-sites-label)#" "$vm_root/etc/default/prometheus-alertmanager"
   guide_on_vm block:kubernetes-vm-attach
   until_true guide_on_vm block:kubernetes-vm-check
-  check_result
+  check_cluster
   end_silences
   until_true each sees 3
 }
@@ -87,19 +88,21 @@ vm_through_rotation() {
 deliver_peers_to_vm() {
   local before
   before=$(config_hash "$POD-0")
-  guide block:kubernetes-vm-peers
+  deliver
+  each status_has ".configuration.hash != $before" || fail 'the wait has passed on the old file'
   save_file_on_vm
-  guide_on_vm block:kubernetes-update-vm
-  until_true each status_has ".configuration.hash != $before"
+  on_vm 'hushwire reload'
 }
 
 # Its page also shows that it could have sent a duplicate before.
 vm_leaves() {
-  guide block:kubernetes-silence-members
+  guide block:kubernetes-silence
   on_vm 'apt-get remove --yes hushwire'
+  unset peer_names
   fails 'would lock vm out' guide block:kubernetes-update-chart
-  guide block:kubernetes-update-chart --set replace=vm
-  until_true each status_has '.peers | length == 1'
+  deliver --set replace=vm
+  each status_has '.peers | length == 1' || fail 'the wait has passed with the VM'
+  check_cluster
   until_true each sees 2
   end_silences
   until_true post left $VM

@@ -23,11 +23,11 @@ one_replica_with_volume() {
 
 second_replica() {
   began=$EPOCHSECONDS
-  edit values "$(guide_block block:kubernetes-cluster-mode-values)"
-  still_waits block:kubernetes-cluster-mode
-  guide block:kubernetes-cluster-mode
+  edit_spec 'forceEnableClusterMode: true'
+  without_sidecars roll_out_late
   until_true is_paged_since "$EPOCHSECONDS"
   edit_spec 'replicas: 2'
+  without_sidecars roll_out
   guide block:kubernetes-second-replica | grep 'on the volume'
   until_true is_paged_since "$EPOCHSECONDS"
 }
@@ -35,7 +35,7 @@ second_replica() {
 sidecars_with_volumes() {
   guide block:kubernetes-keys
   copy_files
-  guide block:kubernetes-install
+  add_sidecars
   check_result
   ended=$EPOCHSECONDS
   each sees 2 || fail 'a member is outside the overlay'

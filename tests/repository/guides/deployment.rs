@@ -12,14 +12,12 @@ use serde_json::{Value, json};
 
 use super::blocks;
 
-const PAGES: [&str; 7] = [
+const PAGES: [&str; 5] = [
     include_str!("../../../config/docs/kubernetes/README.md"),
     include_str!("../../../config/kubernetes/chart/README.md"),
     include_str!("../../../config/docs/kubernetes/gitops.md"),
-    include_str!("../../../config/docs/kubernetes/migration.md"),
     include_str!("../../../config/docs/kubernetes/operations.md"),
     include_str!("../../../config/docs/kubernetes/setups.md"),
-    include_str!("../../../config/docs/kubernetes/sites.md"),
 ];
 
 fn load(text: &str) -> Yaml<'_> {

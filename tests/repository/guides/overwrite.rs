@@ -20,8 +20,8 @@ fn export_of_silences_keeps_the_earlier_ones() {
         // `date` prints another time for each export.
         let export = |answer: &str| {
             let stand_ins = format!(
-                "AM_NAMESPACE=a; hushwire() {{ :; }}; date() {{ echo $$; }}
-                 curl() {{ {answer}; }}; kubectl() {{ curl; }}"
+                "hushwire() {{ :; }}; date() {{ echo $$; }}
+                 curl() {{ {answer}; }}; am() {{ curl; }}"
             );
             run(&directory, &format!("{stand_ins}\n{}", block(name)))
         };

@@ -1,5 +1,5 @@
-//! Pastes the commands of the Kubernetes guides into an interactive shell, with and without the
-//! reader's `hushwire.env`, after a change of sites, and in another site's clone.
+//! Pastes the commands of the Kubernetes guides into an interactive shell, before the reader has
+//! chosen a site, after a change of sites, and after a misspelt one.
 //!
 //! scripts/kubernetes.sh runs them with `-e` and `-u`, which a reader's shell lacks. Here they run
 //! against stand-ins that record their calls, and must never reach a cluster.
@@ -15,174 +15,125 @@ use tempfile::TempDir;
 
 use super::blocks::{self, ROOT};
 
-const PAGES: [&str; 6] = [
-    "kubernetes/README",
-    "kubernetes/gitops",
-    "kubernetes/migration",
-    "kubernetes/operations",
-    "kubernetes/setups",
-    "kubernetes/sites",
-];
+const PAGES: [&str; 4] =
+    ["kubernetes/README", "kubernetes/gitops", "kubernetes/operations", "kubernetes/setups"];
 
-/// The beginnings of the calls that need no names. They only read, or change only Helm's settings.
-const HARMLESS: [&str; 3] =
-    ["helm list --all-namespaces", "helm repo add ", "kubectl get statefulsets --all-namespaces"];
+/// The script that the guides run from the clone.
+const SCRIPT: &str = "config/kubernetes/chart/files/wait-for-sidecars.sh";
 
-/// The beginnings of the other calls that are not for the site's namespace.
-const OUTSIDE_NAMESPACE: [&str; 2] = ["kubectl --context WEST_CONTEXT ", "kubectl drain NODE "];
-
-/// Records each call with kubectl's current context; the contexts are `west` and `east`.
+/// Records each call with the context that it names, and fails unless that is `west` or `east`.
 ///
-/// Prints nothing, so a loop that waits for output would never end: `sleep` kills its shell.
+/// Prints nothing but a context's namespace, so a loop that waits for output would never end:
+/// `sleep` kills its shell.
 const STAND_IN: &str = r#"#!/bin/sh
-case "${0##*/} $*" in
-    'kubectl config use-context west' | 'kubectl config use-context east')
-        echo "$3" >"$HOME/context"
+context=current previous=
+for word; do
+    case $previous in --context | --kube-context) context=$word ;; esac
+    previous=$word
+done
+case "${0##*/} $context $*" in
+    'sleep '*) kill -KILL "$PPID" ;;
+    'hushwire '* | 'sops '*) exit ;;
+    'kubectl west '*' config view '* | 'kubectl east '*' config view '*)
+        echo "$context-namespace"
         exit ;;
-    'kubectl config use-context '*) exit 1 ;;
 esac
-context=default
-[ ! -e "$HOME/context" ] || read -r context <"$HOME/context"
 echo "$context ${0##*/} $*" >>"$HOME/calls"
-[ "${0##*/}" != sleep ] || kill -KILL "$PPID"
+[ "$context" = west ] || [ "$context" = east ]
 "#;
 
 #[test]
-fn commands_do_no_harm_without_the_file() {
-    assert_commands_do_no_harm(&[]);
-}
-
-/// The shell still has the names of `west`, and kubectl its context.
-#[test]
-fn commands_do_no_harm_after_a_failed_switch() {
-    assert_commands_do_no_harm(&[&site_file("west", "west"), &site_file("east", "misspelt")]);
-}
-
-fn assert_commands_do_no_harm(files: &[&str]) {
+fn commands_do_no_harm_before_a_site_is_chosen() {
     let terminal = Terminal::new();
     for command in commands() {
-        let outcome = terminal.paste(files, &command);
-        assert!(outcome.has_ended, "this does not end:\n{command}");
+        let outcome = terminal.paste(&[], &command);
+        outcome.assert_reaches_no_cluster(&command);
         assert!(outcome.changed.is_empty(), "this changes {:?}:\n{command}", outcome.changed);
-        for call in outcome.calls {
-            assert!(is_harmless(&call), "this calls `{call}`:\n{command}");
-        }
+    }
+}
+
+/// The shell has worked on `west` before.
+#[test]
+fn commands_reach_no_cluster_after_a_misspelt_site() {
+    let terminal = Terminal::new();
+    for command in commands() {
+        terminal.paste(&["west", "misspelt"], &command).assert_reaches_no_cluster(&command);
     }
 }
 
 #[test]
-fn commands_use_the_names_from_the_file() {
+fn commands_go_to_the_site_that_was_chosen_last() {
     let terminal = Terminal::new();
-    let file = names("own-release");
-    for command in commands_for_the_cluster() {
+    for command in commands() {
+        let outcome = terminal.paste(&["west", "east"], &command);
+        assert!(outcome.has_ended, "this does not end:\n{command}");
+        assert!(!outcome.calls.is_empty(), "this calls nothing:\n{command}");
+        for (context, call) in outcome.calls {
+            assert_eq!(context, "east", "`{call}` goes elsewhere:\n{command}");
+            // Each site's chart needs the peers of all.
+            let call = call.replace("west=west.toml", "");
+            assert!(!call.contains("west"), "`{call}` is for the previous site:\n{command}");
+        }
+        let of_west = outcome.changed.iter().find(|it| it.to_string_lossy().contains("west"));
+        assert_eq!(of_west, None, "{command}");
+    }
+}
+
+#[test]
+fn commands_have_no_name_of_the_examples() {
+    for command in commands() {
         let has_example = command.contains("alerting") || command.contains("monitoring");
         assert!(!has_example, "this has a name of the examples:\n{command}");
-        let outcome = terminal.paste(&[&file], &command);
-        assert!(outcome.uses("own-namespace"), "this calls only {:?}:\n{command}", outcome.calls);
     }
 }
 
-#[test]
-fn commands_go_to_the_site_whose_file_was_loaded_last() {
-    let terminal = Terminal::new();
-    let files = [site_file("west", "west"), site_file("east", "east")];
-    for command in commands_for_the_cluster() {
-        let outcome = terminal.paste(&[&files[0], &files[1]], &command);
-        assert!(outcome.uses("east-namespace"), "this calls only {:?}:\n{command}", outcome.calls);
-        let contexts = &outcome.contexts;
-        assert!(contexts.iter().all(|it| it == "east"), "this goes to {contexts:?}:\n{command}");
-    }
-}
-
-/// Without the directory `west`, `init-site` would give each replica of that site a new key.
-#[test]
-fn keys_are_not_created_in_the_clone_of_another_site() {
-    let for_new_sites = [
-        "block:kubernetes-keys",
-        "block:kubernetes-sites-keys",
-        "block:kubernetes-second-alertmanager",
-    ]
-    .map(blocks::block);
-    let mut blocks = snippets();
-    blocks.retain(|it| it.contains("hushwire init-site ") && !for_new_sites.contains(it));
-    assert!(!blocks.is_empty());
-
-    let (west, east) = (Terminal::new(), Terminal::in_clone_of("east"));
-    for block in blocks {
-        let outcome = east.paste(&[&site_file("east", "east")], &block);
-        assert!(outcome.has_ended, "this does not end:\n{block}");
-        assert!(outcome.changed.is_empty(), "this changes {:?}:\n{block}", outcome.changed);
-        assert!(outcome.calls.is_empty(), "this calls {:?}:\n{block}", outcome.calls);
-
-        let calls = west.paste(&[&site_file("west", "west")], &block).calls;
-        let has_run = calls.iter().any(|call| call.starts_with("hushwire init-site west "));
-        assert!(has_run, "this stops in the right clone too:\n{block}");
-    }
-}
-
-/// The setups without the stack leave `AM_RELEASE` empty.
+/// The setups without the stack must not get it by a pasted command.
 #[test]
 fn stack_is_not_deployed_without_a_release() {
-    const STACK: &str = "/kube-prometheus-stack ";
-    let terminal = Terminal::new();
-    let deployments = Vec::from_iter(commands().into_iter().filter(|it| it.contains(STACK)));
+    let mut deployments = commands();
+    deployments.retain(|it| it.contains("/kube-prometheus-stack "));
     assert!(!deployments.is_empty());
     for command in deployments {
-        let outcome = terminal.paste(&[&names("")], &command);
-        assert!(!outcome.calls.iter().any(|call| call.contains(STACK)), "{command}");
+        assert!(command.contains(" RELEASE prometheus-community/"), "{command}");
     }
 }
 
 #[test]
-fn pages_load_the_file_before_they_use_it() {
-    let load = blocks::block("block:kubernetes-load-names");
-    for name in PAGES {
-        let page = page(name);
-        let (before, _) = page.split_once("-n ${AM_NAMESPACE:?}").expect(name);
-        assert!(before.contains(load.trim()), "{name} does not load the file");
-        assert!(before.contains("#create-hushwireenv)"), "{name} does not say how to create it");
-        assert!(before.contains("#with-several-sites)"), "{name} omits the other form");
+fn reader_types_no_loop() {
+    for snippet in snippets() {
+        let is_loop = |word| ["for", "until", "while"].contains(&word);
+        assert!(!snippet.split_whitespace().any(is_loop), "{snippet}");
     }
 }
 
-fn is_harmless(call: &str) -> bool {
-    HARMLESS.iter().any(|start| call.starts_with(start))
-}
-
-/// Returns the guide's `hushwire.env`, with other names than its examples.
-fn names(release: &str) -> String {
-    let file = blocks::block("block:kubernetes-names");
-    let lines = file.lines().zip(["own-namespace", release, "own-statefulset"]);
-    lines.map(|(line, name)| format!("{}={name}\n", line.split_once('=').expect(line).0)).collect()
-}
-
-/// Returns the guide's `hushwire.env` for a site, with the namespace `SITE-namespace`.
-fn site_file(site: &str, context: &str) -> String {
-    let file = blocks::block("block:kubernetes-site-names");
-    file.replace("CONTEXT", context).replace("=alerting", &format!("={site}-namespace"))
+#[test]
+fn pages_say_how_to_choose_the_site_before_they_use_it() {
+    for name in PAGES {
+        let page = page(name);
+        let (before, _) = page.split_once("$SITE").expect(name);
+        let has_step = ["### Choose the site\n", "#choose-the-site)"].map(|it| before.contains(it));
+        assert!(has_step.contains(&true), "{name} does not say how to choose the site");
+    }
 }
 
 fn page(name: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join(format!("config/docs/{name}.md"))).expect(name)
 }
 
-/// Returns the shell blocks that use kubectl, Helm or a name, and the inline commands with a name.
+/// Returns the commands for a site's cluster.
 fn commands() -> Vec<String> {
+    let preparations = ["block:kubernetes-contexts", "block:kubernetes-names"].map(blocks::block);
     let mut commands = snippets();
-    commands.retain(|it| ["kubectl ", "helm ", "$AM_"].iter().any(|word| it.contains(word)));
-    // This one is a file to save.
-    commands.retain(|it| *it != blocks::block("block:kubernetes-site-names"));
+    commands.retain(|it| {
+        let mut words = it.split_whitespace();
+        words.any(|word| ["am", "helm", "kubectl", SCRIPT].contains(&word))
+    });
+    commands.retain(|it| !preparations.contains(it));
     assert!(!commands.is_empty());
     commands
 }
 
-/// Omits the commands that only write the release's name into a file.
-fn commands_for_the_cluster() -> Vec<String> {
-    let copies = ["block:kubernetes-copy", "block:kubernetes-gitops-copy"].map(blocks::block);
-    commands().into_iter().filter(|command| !copies.contains(command)).collect()
-}
-
-/// Returns all shell blocks, and the inline commands with a name.
+/// Returns all shell blocks, and the inline commands for the chosen site.
 fn snippets() -> Vec<String> {
     let mut snippets = Vec::new();
     for page in PAGES.map(page) {
@@ -196,9 +147,8 @@ fn snippets() -> Vec<String> {
                     });
                     snippets.push(lines.collect());
                 }
-                // Other inline code only mentions a command, as in `helm rollback`, or is for
-                // Argo CD's own namespace.
-                Event::Code(code) if code.contains(" -n ") && !code.contains(" -n argocd ") => {
+                // Other inline code only mentions a command, as in `helm get values`.
+                Event::Code(code) if code.contains("$SITE ") || code.starts_with("am ") => {
                     snippets.push(code.into_string());
                 }
                 _ => {}
@@ -214,39 +164,30 @@ fn snippets() -> Vec<String> {
 struct Outcome {
     /// The shell has gone on to the next line.
     has_ended: bool,
-    /// The command lines that the stand-ins got.
-    calls: Vec<String>,
-    /// kubectl's current context at each of those calls.
-    contexts: Vec<String>,
-    /// The files that were changed or deleted, and their new text.
-    changed: Vec<(PathBuf, String)>,
+    /// The context and the command line of each call of kubectl, Helm or kubeseal.
+    calls: Vec<(String, String)>,
+    /// The files that were changed or deleted, relative to the clone.
+    changed: Vec<PathBuf>,
 }
 
 impl Outcome {
-    /// Returns true if the command has used this namespace, or has made only calls that need none.
-    fn uses(&self, namespace: &str) -> bool {
-        let needs_none = |call: &String| {
-            is_harmless(call) || OUTSIDE_NAMESPACE.iter().any(|start| call.starts_with(start))
-        };
-        self.calls.iter().any(|call| call.contains(&format!(" {namespace} ")))
-            || self.changed.iter().any(|(_, text)| text.contains(&format!("\"{namespace}\"")))
-            || !self.calls.is_empty() && self.calls.iter().all(needs_none)
+    /// Asserts that each call names a context, and that no such context exists.
+    fn assert_reaches_no_cluster(&self, command: &str) {
+        assert!(self.has_ended, "this does not end:\n{command}");
+        for (context, call) in &self.calls {
+            let exists = ["current", "west", "east"].contains(&context.as_str());
+            assert!(!exists, "this calls `{call}`:\n{command}");
+        }
     }
 }
 
 /// Starts shells whose `PATH` begins with the stand-ins.
 struct Terminal {
     stand_ins: TempDir,
-    /// The site whose directory of keys is in the clone.
-    site: &'static str,
 }
 
 impl Terminal {
     fn new() -> Self {
-        Self::in_clone_of("west")
-    }
-
-    fn in_clone_of(site: &'static str) -> Self {
         let stand_ins = TempDir::new().unwrap();
         let source = stand_ins.path().join("source");
         fs::write(&source, STAND_IN).unwrap();
@@ -260,29 +201,33 @@ impl Terminal {
         // The directory may forbid execution, and the shell would then find the real programs.
         let mut trial = Command::new(stand_ins.path().join("kubectl"));
         trial.env("HOME", stand_ins.path()).status().expect("$TMPDIR must allow execution");
-        Self { stand_ins, site }
+        Self { stand_ins }
     }
 
-    /// Pastes a command into a new shell, which first loads each of these texts as `hushwire.env`.
-    fn paste(&self, env_files: &[&str], command: &str) -> Outcome {
+    /// Pastes a command into a new shell, which first chooses each of these sites.
+    fn paste(&self, sites: &[&str], command: &str) -> Outcome {
         const INTACT: &str = "intact\n";
+        // Both sites are in the middle of a key rotation, and have sealed their keys.
+        const FILES: [&str; 4] = [
+            "west/0.private.key.old",
+            "east/0.private.key.old",
+            "../gitops/hushwire/west-keys.yaml",
+            "../gitops/hushwire/east-keys.yaml",
+        ];
         let home = TempDir::new().unwrap();
         let (home, clone) = (home.path(), home.path().join("clone"));
-        fs::create_dir_all(clone.join(self.site)).unwrap();
-        let is_in_clone = |name: &&str| self.site == "west" || !name.starts_with("west/");
-        let files =
-            Vec::from_iter(file_names(command).filter(is_in_clone).map(|it| clone.join(it)));
-        for file in &files {
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, INTACT).unwrap();
-        }
+        let write = |name: &str, text: &str| {
+            fs::create_dir_all(clone.join(name).parent().unwrap()).unwrap();
+            fs::write(clone.join(name), text).unwrap();
+        };
+        // An export goes to silences.new first, so that a failure empties only that file.
+        let named = file_names(command).filter(|it| ![SCRIPT, "silences.new"].contains(it));
+        let files = Vec::from_iter(FILES.into_iter().chain(named));
+        files.iter().for_each(|name| write(name, INTACT));
+        write(SCRIPT, &fs::read_to_string(Path::new(ROOT).join(SCRIPT)).unwrap());
 
-        let mut input = String::new();
-        for (number, text) in env_files.iter().enumerate() {
-            fs::write(home.join(number.to_string()), text).unwrap();
-            input += &format!("cp ~/{number} hushwire.env\n");
-            input += &blocks::block("block:kubernetes-load-names");
-        }
+        let choice = blocks::block("block:kubernetes-names");
+        let input: String = sites.iter().map(|site| choice.replace("west", site)).collect();
         fs::write(home.join("input"), format!("{input}{command}\n: >~/ended\n")).unwrap();
         fs::write(home.join("calls"), "").unwrap();
 
@@ -296,13 +241,12 @@ impl Terminal {
 
         let calls = fs::read_to_string(home.join("calls")).unwrap();
         let calls = calls.lines().map(|line| line.split_once(' ').expect(line));
-        let (contexts, calls) = calls.map(|(at, call)| (at.to_owned(), call.to_owned())).unzip();
-        let texts = files.iter().map(|it| (it.clone(), fs::read_to_string(it).unwrap_or_default()));
+        let is_changed =
+            |name: &&str| !fs::read_to_string(clone.join(name)).is_ok_and(|text| text == INTACT);
         Outcome {
             has_ended: home.join("ended").exists(),
-            calls,
-            contexts,
-            changed: texts.filter(|(_, text)| text != INTACT).collect(),
+            calls: calls.map(|(context, call)| (context.to_owned(), call.to_owned())).collect(),
+            changed: files.into_iter().filter(is_changed).map(PathBuf::from).collect(),
         }
     }
 }

@@ -7,7 +7,7 @@ the data of the running ConfigMap as `running`.
 {{- $replaced := include "hushwire.list" $values.replace | fromJsonArray }}
 {{- $site := (get .running "hushwire-site.toml" | fromToml).site | default $values.site }}
 {{- if and (ne $site $values.site) (not (has $site $replaced)) }}
-  {{- fail (printf "\nthis cluster is the site %s, not %s\nLoad the hushwire.env of %[2]s, which switches kubectl's context.\nTo rename the site, add --set replace=%[1]s" $site $values.site) }}
+  {{- fail (printf "\nthis cluster is the site %s, not %s\nCheck that kubectl's context points to the cluster of %[2]s.\nTo rename the site, add --set replace=%[1]s" $site $values.site) }}
 {{- end }}
 
 {{- $names := list }}
@@ -32,7 +32,7 @@ the data of the running ConfigMap as `running`.
 
   {{- if or $keepsKey $isRemovedReplica (has $owner $replaced) (has $name $replaced) }}
   {{- else if has $name $names }}
-    {{- fail (printf "\nthis would lock %s out, because %s has none of its running keys\nPass its current file, from the clone that has its keys.\nTo replace lost keys, add --set replace=%[1]s" $owner $name) }}
+    {{- fail (printf "\nthis would lock %s out, because %s has none of its running keys\nPass its current file, which init-site writes beside its keys.\nTo replace lost keys, add --set replace=%[1]s" $owner $name) }}
   {{- else }}
     {{- fail (printf "\nthis would lock %s out, because peers lacks %s\nPass its file too, as in --set-file peers.NAME=NAME.toml\nTo remove it, add --set replace=%[1]s" $owner $name) }}
   {{- end }}

@@ -24,11 +24,13 @@ scrape_configs:
     static_configs: {{ include "pods" (dict "root" . "port" 9093) | fromYamlArray | toJson }}
   - job_name: hushwire
     {{- if .Values.live }}
-    # This Service has the selector of the PodMonitor.
-    dns_sd_configs: [{names: [hushwire-pods.{{ .Release.Namespace }}.svc.cluster.local.], type: A, port: 9586, refresh_interval: 5s}]
+    # The selector of the PodMonitor.
+    kubernetes_sd_configs: [{role: pod, namespaces: {own_namespace: true}, selectors: [{role: pod, label: hushwire=member}]}]
     scrape_interval: 5s
     relabel_configs:
-      - {target_label: namespace, replacement: {{ .Release.Namespace }}}
+      - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: hushwire, action: keep}
+      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
       - {target_label: hushwire_config, replacement: hushwire}
     {{- else }}
     static_configs: {{ include "pods" (dict "root" . "port" 9586) | fromYamlArray | toJson }}
@@ -59,6 +61,21 @@ data:
           - {alert: silenced, expr: "last_over_time(ticking[1h])"}
       {{- end }}
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: prometheus}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: prometheus}
+rules: [{apiGroups: [""], resources: [pods], verbs: [get, list, watch]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: prometheus}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: prometheus}
+subjects: [{kind: ServiceAccount, name: prometheus}]
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: prometheus}
@@ -70,6 +87,7 @@ spec:
       labels: {app: prometheus}
       annotations: {checksum: {{ include "prometheus.yml" . | sha256sum | quote }}}
     spec:
+      serviceAccountName: prometheus
       containers:
         - name: prometheus
           image: prom/prometheus
@@ -86,7 +104,8 @@ spec:
             - {name: data, mountPath: /data}
       volumes:
         - {name: config, configMap: {name: prometheus}}
-        - {name: rules, configMap: {name: rules, optional: true}}
+        - name: rules
+          projected: {sources: [{configMap: {name: rules, optional: true}}, {configMap: {name: recording-rules, optional: true}}]}
         - {name: data, emptyDir: {}}
 ---
 apiVersion: v1
