@@ -97,7 +97,7 @@ main() {
   step "the second site is removed, and each site's alerts are paged once" remove_site
   step 'meanwhile, one cluster and a VM' join cluster_and_vm
   step 'meanwhile, stacks that get hushwire while alerts fire' join live_stack
-  step 'meanwhile, stacks without a Prometheus' join spare_stacks
+  step 'meanwhile, more stacks, also with Argo CD and Flux' join spare_stacks
   step 'meanwhile, one replica gets more' join more_replicas
   step 'meanwhile, two replicas without a volume' join handover
   step 'meanwhile, rollouts that would lose the silences' join held_rollouts
@@ -159,8 +159,9 @@ spare_stacks() {
   step 'a stack with persistent volumes gets hushwire, and keeps its silence' at spare with_helm_3 persistent_volumes
   step 'its last replica is removed, with its claim' at spare with_helm_3 replica_with_claim_is_removed
   step 'its uninstall keeps the silence' at spare with_helm_3 uninstall_with_volumes
-  on_nodes step "Argo CD's files, in two commits" at spare with_helm_3 two_commits argocd
-  on_nodes step "Argo CD's files, all at once, and their removal" at spare with_helm_3 rebuilt_with_argocd
+  on_nodes step "Argo CD's files, in two commits while alerts fire" at spare with_helm_3 added_with_argocd
+  on_nodes step 'their removal keeps the silence, and loses no page' at spare with_helm_3 removed_with_argocd
+  on_nodes step "Argo CD's files, all at once" at spare with_helm_3 rebuilt_with_argocd
   on_nodes step "Flux's files, in two commits" at spare two_commits flux
   on_nodes step "Flux's files, all at once" at spare rebuilt_with_flux
   on_nodes step "Flux's release keeps the UDP port when the ports change" at spare with_helm_3 flux_changes_ports

@@ -1,9 +1,9 @@
 # The guide for Argo CD and Flux, for one cluster in the namespace spare, and for two.
 #
 # Neither tool runs. sync_argocd and sync_flux read the shipped files, and call Helm as those tools do.
-# shellcheck shell=bash disable=SC2154 # run.sh sets the variables
+# shellcheck shell=bash disable=SC2034,SC2154 # the files of run.sh share their variables
 
-readonly REPOSITORY=../gitops
+readonly REPOSITORY=../gitops STACK=$CHARTS/kube-prometheus-stack
 # Deletes what hushwire adds to the stack's Application or HelmRelease.
 readonly WITHOUT_HUSHWIRE='/hushwire-sidecar\|fileParameters\|name: peers/d'
 
@@ -17,6 +17,7 @@ two_commits() {
   "sync_$1" monitoring
   rolled_out
   add_shared_silence
+  [[ -z ${is_live-} ]] || start_ticks
   remember_silences
 
   guide block:kubernetes-keys
@@ -46,24 +47,44 @@ two_commits() {
   until_true each has_remembered_silences
 }
 
-# The pods come first, because Argo CD renders without the guard's lookups.
-rebuilt_with_argocd() {
-  k delete --filename spare-monitoring.rendered --filename spare-hushwire-spare.rendered
-  clear_site
-  sync_argocd monitoring
-  until_true k wait "pod/$POD"-{0,1} --for jsonpath=.status.phase=Running
-  sync_chart argocd
-  check_result
+start_ticks() {
+  start_receiver
+  until_true k exec receiver -- sh -c "echo 'ticking 1' >/alertmanager/metrics"
+  until_true is_paged_since 0
+}
 
+added_with_argocd() {
+  is_live=true two_commits argocd
+  ended=$EPOCHSECONDS
+  keeps_silences
+  count_pages
+}
+
+removed_with_argocd() {
+  remember_silences
   sed -i "$WITHOUT_HUSHWIRE" $REPOSITORY/apps/monitoring.yaml
-  waits_for block:kubernetes-gitops-removed sync_argocd monitoring
+  is_live=true waits_for block:kubernetes-gitops-removed sync_argocd monitoring
+  ended=$EPOCHSECONDS
   [[ -z $(k get pods --selector hushwire --output name) ]] || fail 'the wait has passed on the old pods'
   # The reader may also come after the rollout.
   guide block:kubernetes-gitops-removed
   guide block:kubernetes-gitops-left | grep --count hushwire | grep --line-regexp 3
   delete_application hushwire-spare
   if guide block:kubernetes-gitops-left | grep .; then fail 'the Application has left objects behind'; fi
+  keeps_silences
+  count_pages
   k delete --filename spare-monitoring.rendered
+  clear_site
+}
+
+# The pods come first, because Argo CD renders without the guard's lookups.
+rebuilt_with_argocd() {
+  cp config/kubernetes/gitops/argocd/monitoring.yaml $REPOSITORY/apps
+  sync_argocd monitoring
+  until_true k wait "pod/$POD"-{0,1} --for jsonpath=.status.phase=Running
+  sync_chart argocd
+  check_result
+  k delete --filename spare-monitoring.rendered --filename spare-hushwire-spare.rendered
   clear_site
 }
 
@@ -128,7 +149,7 @@ two_clusters() {
 # Argo CD renders without the cluster, so the guard counts the sites in the Application's files.
 argocd_needs_site_label() {
   local values=$REPOSITORY/$site-values.yaml peers=(--set-file 'peers.west=west.toml,peers.east=east.toml')
-  local render=(helm template "${STACK[0]}" --values "$REPOSITORY/hushwire/hushwire-sidecar.yaml")
+  local render=(helm template "$STACK" --values "$REPOSITORY/hushwire/hushwire-sidecar.yaml")
   mv "$values" labelled.json
   jq 'del(.alertmanager.config)' labelled.json >"$values"
   fails 'group_by [namespace] lacks the site label' sync_argocd monitoring
@@ -180,8 +201,10 @@ first_commit_flux() {
   guide_block block:kubernetes-gitops-flux-east | sed "s/east/$site/" >"$own/kustomization.yaml"
 }
 
-# The stack's stand-in needs no Prometheus here.
-readonly STACK=("$ROOT/tests/kubernetes/charts/kube-prometheus-stack" --set prometheus.enabled=false)
+# Prints the option for the stack's stand-in, which has a Prometheus only if $is_live is set.
+stack_option() {
+  echo "--set=prometheus.enabled=${is_live-false},live=${is_live-false}"
+}
 
 # sync_argocd APPLICATION: renders each source without a look at the cluster, and applies the result.
 sync_argocd() {
@@ -195,7 +218,7 @@ sync_argocd() {
       kubeseal --recovery-unseal --recovery-private-key "$site-sealing.key" <"$REPOSITORY/$path" | jq 'del(.metadata.ownerReferences)'
       continue
     fi
-    chart=("${STACK[@]}")
+    chart=("$STACK" "$(stack_option)")
     [[ -z $path ]] || chart=("$REPOSITORY/$path")
     mapfile -t options < <(jq --raw-output --arg root $REPOSITORY '.helm |
       "--values=\($root)\(.valueFiles[] | ltrimstr("$values"))",
@@ -213,7 +236,7 @@ sync_argocd() {
 
 # sync_flux RELEASE: builds the kustomization, applies its Secret, and runs Helm with valuesFrom and then values.
 sync_flux() {
-  local release name path chart=("${STACK[@]}") options=()
+  local release name path chart=("$STACK" "$(stack_option)") options=()
   in_namespace <$REPOSITORY/apps/monitoring.yaml | for_site | to_json >objects.json
   if [[ -d $REPOSITORY/hushwire ]]; then
     build_kustomization >>objects.json
