@@ -86,6 +86,17 @@ pub(crate) fn processes() -> Vec<Process> {
         .collect()
 }
 
+/// Returns the Alertmanagers in the containers of a rootless Docker, which [`processes`] omits.
+///
+/// Their runtime has its own user and network namespaces, as a guest system has. Unlike a guest's,
+/// it stays in this PID namespace.
+pub(crate) fn in_rootless_containers() -> Vec<Process> {
+    let is_runtime = |process: Process| process.is_in_other_userns() && process.is_in_this_pidns();
+    let has_runtime =
+        |process: &Process| successors(process.parent(), Process::parent).any(is_runtime);
+    discover::alertmanagers().filter(has_runtime).collect()
+}
+
 /// Returns the Alertmanagers of this network namespace. If any unit is attached, that unit runs the
 /// member, so containers without the launcher are omitted.
 pub(crate) fn possible_members() -> Vec<Process> {

@@ -163,6 +163,9 @@ impl<'a> NextCheck<'a> {
         }
 
         let mut processes = find_member::processes();
+        if processes.is_empty() {
+            processes = find_member::in_rootless_containers();
+        }
         let is_on_overlay = |process: &Process| {
             tunnel.config.is_some_and(|config| find_member::is_on_overlay(*process, config))
         };
