@@ -19,11 +19,11 @@ for_setup() {
   local restart
   if "${has_sidecar:-false}"; then
     restart=$(guide_block "${sidecar_commands:-block:sidecar-deploy}" | paste -sd ';')
-    sed "s#exec alertmanager hushwire#exec hushwire /hushwire#; s#^docker compose up [^&]*#$restart #"
+    sed "s#exec alertmanager hushwire#exec hushwire /hushwire#g; s#^docker compose up [^&]*#$restart #"
   elif [[ $engine == podman ]]; then
     # The reader goes on if there is no unit to stop yet, or no flow to delete.
     restart="(set +e; $(guide_block block:quadlet-restart)) && { $(guide_block block:podman-conntrack) || true; }"
-    sed "s#^docker compose up [^&]*#${restart//&/\\&} #; s/docker compose exec -T/podman exec -i/; s/docker compose exec/podman exec/
+    sed "s#^docker compose up [^&]*#${restart//&/\\&} #; s/docker compose exec -T/podman exec -i/; s/docker compose exec/podman exec/g
       s/docker compose ps --quiet /podman ps --quiet --filter name=/"
   else
     cat
