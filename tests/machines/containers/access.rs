@@ -87,6 +87,7 @@ fn capabilities_after_move(image: &str, service: &str, files: &str) -> u64 {
     operator
         .retry(&format!("{} | grep 'it can write its storage'", block("block:run-doctor").trim()));
 
+    request(machine, "GET", "/-/ready", "");
     let after = Identity::of(&docker);
     assert_eq!(
         (&after.uid, &after.groups, &after.command),
