@@ -10,7 +10,7 @@ from member import START_TIMEOUT, api, cluster_of, gossip_port, has_interface, m
 # Members join and suspect each other at any moment. It is less than the 10 s after which a lone member notifies.
 SPLIT_TIMEOUT = 5
 # How an interrupted command says what has become of its change.
-FINISHED = "has finished"
+FINISHED = "but has finished|has finished, but"
 UNDONE = "Nothing was changed|rolled back|is as it was|still attached"
 TABLES = "nft list tables | grep hushwire"
 # The table that stays beside a gossiping Alertmanager has no input hook.
