@@ -30,7 +30,7 @@ readonly PARTS='
   slow-machines       default  programs,build            its tests that wait for minutes
   timed               quick    programs,build            the tests that need an idle machine; with --quick, a selection
   other-suites        default  programs,build            small suites that need namespaces or programs
-  virtual-time        default  -                         tests/simulation
+  virtual-time        default  programs                  tests/simulation
   format              default  -                         rustfmt, and the width of comments
   lints               default  programs                  shellcheck and clippy
   manifests           default  programs                  the types of the Kubernetes examples
@@ -621,8 +621,11 @@ install_manifest_types() {
 }
 
 # The tests in virtual time are a package of their own, so that the program does not get boringtun's mock clock.
+# boringtun still reads the wall clock when a device is made. Slow that clock down, or on a busy machine a later device's
+# timestamps would be seconds ahead of an earlier one's.
 part_virtual_time() {
-  cargo test "${PACKAGES[@]}" --package hushwire-simulation --quiet -- --show-output
+  local slow_clock="target.'cfg(unix)'.runner = ['faketime', '--exclude-monotonic', '-f', '+0 x0.001']"
+  cargo test "${PACKAGES[@]}" --package hushwire-simulation --config "$slow_clock" --quiet -- --show-output
 }
 
 as_root() {
