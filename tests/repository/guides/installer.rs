@@ -145,6 +145,21 @@ fn installer_removes_a_version_that_lacks_some_directories() {
 }
 
 #[test]
+fn installer_deletes_the_pages_of_another_version_and_no_other_file() {
+    for arguments in [&[][..], &["--remove"]] {
+        let tree = Tree::installed();
+        let pages = tree.documentation().join("docs");
+        fs::create_dir(pages.join("old")).unwrap();
+        for file in ["old/README.md", "private.key"] {
+            fs::write(pages.join(file), "text").unwrap();
+        }
+        run(tree.installer("/usr", arguments));
+        assert!(!pages.join("old").exists(), "{arguments:?}");
+        assert!(pages.join("private.key").exists(), "{arguments:?}");
+    }
+}
+
+#[test]
 fn installed_pages_lack_the_names_of_their_blocks() {
     let tree = Tree::installed();
     let mut grep = Command::new("grep");
