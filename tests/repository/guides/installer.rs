@@ -159,6 +159,22 @@ fn installer_deletes_the_pages_of_another_version_and_no_other_file() {
     }
 }
 
+/// On Arch Linux, /usr/local/share/man is such a link.
+#[test]
+fn installer_follows_links_to_directories() {
+    let tree = Tree::new();
+    let place = tree.path().join("usr/local");
+    for directory in ["man", "share"] {
+        fs::create_dir_all(place.join(directory)).unwrap();
+    }
+    std::os::unix::fs::symlink("../man", place.join("share/man")).unwrap();
+    run(tree.installer("/usr/local", &[]));
+    assert!(place.join("man/man8/hushwire.8").exists());
+    run(tree.installer("/usr/local", &["--remove"]));
+    assert_eq!(tree.all("f"), Vec::<String>::new());
+    assert_eq!(tree.all("l"), ["777 usr/local/share/man"]);
+}
+
 #[test]
 fn installed_pages_lack_the_names_of_their_blocks() {
     let tree = Tree::installed();
