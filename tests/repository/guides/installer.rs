@@ -145,7 +145,7 @@ fn installer_removes_a_version_that_lacks_some_directories() {
 }
 
 #[test]
-fn installer_deletes_the_pages_of_another_version_and_no_other_file() {
+fn installer_deletes_the_pages_of_another_version_and_only_pages() {
     for arguments in [&[][..], &["--remove"]] {
         let tree = Tree::installed();
         let pages = tree.documentation().join("docs");
